@@ -37,10 +37,10 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 	}
 	if t := req.GetStreamTarget(); t != nil && (t.GetName() == "" || len(t.GetName()) > ring.MaxTargetNameBytes || len(t.GetId()) > maxTargetIDBytes ||
 		strings.ContainsFunc(t.GetName(), func(r rune) bool { return r < ' ' })) {
-		return nil, kverr.New(kverr.BadRequest, "the name or the ID of the stream's target is not valid")
+		return nil, kverr.New(kverr.BadRequest, "the name or the ID of the continuous backup's target is not valid")
 	}
 	if c.mapFeed.table().Settings.Level < ring.StreamTargetLevel { // older coordinators keep one note for all continuous backups
-		req.StreamTarget = nil
+		req.StreamTarget, req.ReadOnlyFence = nil, 0
 	}
 	level := uint32(ring.BackupLevel)
 	if req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {

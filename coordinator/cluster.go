@@ -83,7 +83,7 @@ func (c *Coordinator) clusterFrom(leader string) (*kringv1.GetClusterResponse, e
 	}
 	if leader != "" {
 		resp.Level, resp.Balance = c.level(s.Table, now), verdict.balance
-		resp.Backups = publicNotes(c.machine.backups())
+		resp.Backups, resp.Standby = publicNotes(c.machine.backups()), publicStandby(s)
 	}
 	if s.Restored != nil {
 		c.showRestoring(resp)
@@ -169,7 +169,7 @@ func (c *Coordinator) nodeInfos(s *state.State, v plan.View, now time.Time) []*k
 		primaries[s.Table.Partitions[i].Primary.Node]++
 	}
 	gossips, started := c.gossipsNow(), c.starts(gossip.RoleNode)
-	following, _ := v.Standbys(s.Table)
+	following, _ := v.SidelinedCopies(s.Table)
 	out := make([]*kringv1.NodeInfo, 0, len(s.Table.Members))
 	for i := range s.Table.Members {
 		m := &s.Table.Members[i]

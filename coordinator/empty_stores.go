@@ -29,7 +29,7 @@ type permits struct {
 type soundness uint8
 
 const (
-	absent  soundness = iota // the node is not certainly alive, is about to stop, or has a standby that is behind
+	absent  soundness = iota // the node is not certainly alive, is about to stop, or has a sidelined copy that is behind
 	damaged                  // it serves, and reports damage of its own
 	sound
 )
@@ -76,7 +76,7 @@ func (b *beat) isDamaged() bool {
 // judgeSoundness returns the soundness of each member, from the heartbeats.
 func (h *heartbeats) judgeSoundness(t *ring.Table, v plan.View) func(ring.NodeID) soundness {
 	all := make(map[ring.NodeID]soundness, len(t.Members))
-	_, behind := v.Standbys(t)
+	_, behind := v.SidelinedCopies(t)
 	for i := range t.Members {
 		m := &t.Members[i]
 		switch b, heard := h.node(m); {

@@ -61,7 +61,7 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 		b.disk.Judge(&c, m)
 		v[m.Node] = c
 	}
-	h.noteStandbys(t, v)
+	h.noteSidelinedCopies(t, v)
 	return v
 }
 

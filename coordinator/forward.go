@@ -47,6 +47,7 @@ type peer struct {
 	kringv1.CoordinatorsServiceClient
 	kringv1.AccessServiceClient
 	kringv1.BackupControlServiceClient
+	kringv1.FenceControlServiceClient
 }
 
 func (c *connections) client(address string) (peer, error) {
@@ -65,7 +66,7 @@ func (c *connections) client(address string) (peer, error) {
 	}
 	return peer{kringv1.NewCoordinatorServiceClient(conn), kringv1.NewOperationsServiceClient(conn),
 		kringv1.NewCoordinatorsServiceClient(conn), kringv1.NewAccessServiceClient(conn),
-		kringv1.NewBackupControlServiceClient(conn)}, nil
+		kringv1.NewBackupControlServiceClient(conn), kringv1.NewFenceControlServiceClient(conn)}, nil
 }
 
 func (c *connections) close() error {

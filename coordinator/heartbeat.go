@@ -36,7 +36,7 @@ type heartbeats struct {
 	nodes     map[ring.NodeID]beat
 	arrivals  map[arrival]time.Time // until when each is expected
 	gateways  map[string]gatewayBeat
-	following map[ring.NodeID]bool // as of the last view: the sidelined nodes of which every standby follows the log
+	following map[ring.NodeID]bool // as of the last view: the sidelined nodes of which every sidelined copy follows the log
 	compared  comparison
 
 	permits permits // has a lock of its own
@@ -68,7 +68,7 @@ type beat struct {
 
 	wantsEmptyStore bool
 	disk            plan.Disk
-	standbys        []*kringv1.Standby
+	sidelinedCopies []*kringv1.Standby
 
 	concerns     []*kringv1.Concern
 	stalls       []*kringv1.Stall
@@ -200,7 +200,7 @@ func (h *heartbeats) heard(req *kringv1.HeartbeatRequest, now time.Time) error {
 	if before := h.nodes[ring.NodeID(req.GetId())]; before.boot == b.boot {
 		b.began, b.stall, b.disk = before.began, before.stall, before.disk
 	}
-	b.disk, b.standbys = b.disk.Heard(req.GetLoad(), h.minDiskFree, now), req.GetStandbys()
+	b.disk, b.sidelinedCopies = b.disk.Heard(req.GetLoad(), h.minDiskFree, now), req.GetStandbys()
 	if req.GetDelays() != nil {
 		b.stall = (2*b.stall + time.Duration(req.GetDelays().GetStallMicros())*time.Microsecond) / 3 // a mean of the last seconds
 	}

@@ -83,6 +83,7 @@ func newMetrics(c *Coordinator) *metrics {
 		func() float64 { return c.beats.oldest(c.mapFeed.table(), time.Now()).Seconds() })
 	m.addMoves(c.moves)
 	m.addBackups(c)
+	m.addFence(c)
 	m.sampled = append(m.sampled, &problemMetrics{c})
 	for _, s := range []ring.MemberState{ring.MemberUp, ring.MemberDown, ring.MemberDraining} {
 		o := metricOpts("members", "Storage nodes by state.")

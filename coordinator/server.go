@@ -43,6 +43,7 @@ func (c *Coordinator) newServer() *grpc.Server {
 	kringv1.RegisterCoordinatorsServiceServer(s, server{Coordinator: c})
 	kringv1.RegisterAccessServiceServer(s, server{Coordinator: c})
 	kringv1.RegisterBackupControlServiceServer(s, server{Coordinator: c})
+	kringv1.RegisterFenceControlServiceServer(s, fenceServer{c: c})
 	if c.cfg.Services != nil {
 		c.cfg.Services(s)
 	}

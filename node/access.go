@@ -135,6 +135,9 @@ func (c *caller) check(req *kringv1.Request) error {
 	if err := h.Take(); err != nil {
 		return err
 	}
+	if req.Fence != 0 {
+		return h.Admin()
+	}
 	switch req.Op {
 	case kringv1.Op_OP_GET, kringv1.Op_OP_HEAD:
 		return h.Read(req.Key)

@@ -74,7 +74,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		BackingUp:             n.backups.WasActive(),
 		Concerns:              n.cfg.Concerns.Get(),
 		Stalls:                n.stalls(),
-		Standbys:              n.standbys(),
+		Standbys:              n.sidelinedCopies(),
 		RefusingPeers:         n.refusingPeers(),
 		CopySizes:             n.surveyor.Report(),
 	}
@@ -178,8 +178,8 @@ func (n *Node) stalls() []*kringv1.Stall {
 	return out
 }
 
-// standbys returns the standbys that follow this node's logs closely.
-func (n *Node) standbys() (out []*kringv1.Standby) {
+// sidelinedCopies returns the sidelined copies that follow this node's logs closely.
+func (n *Node) sidelinedCopies() (out []*kringv1.Standby) {
 	n.engine.mu.Lock()
 	following := n.engine.core.Standbys()
 	n.engine.mu.Unlock()

@@ -235,6 +235,7 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 			}
 			encoded := encoder.encode(&frame, l.node.boot())
 			encoded.DiskPressure = uint32(l.node.toldPressure())
+			encoded.ClosedFence = l.node.fence.Tell()
 			if err := stream.Send(encoded); err != nil {
 				return kverr.FromGRPC(err)
 			}

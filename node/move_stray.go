@@ -28,10 +28,10 @@ const (
 type heard struct {
 	at      time.Time
 	version uint64   // of their partition map
-	behind  []string // IDs of the nodes whose standbys may lack data
+	behind  []string // IDs of the nodes whose sidelined copies may lack data
 }
 
-// isBehind reports whether the standbys of a node may lack data. Without an answer, those of all nodes may.
+// isBehind reports whether the sidelined copies of a node may lack data. Without an answer, those of all nodes may.
 func (h *heard) isBehind(id ring.NodeID) bool {
 	return h == nil || slices.Contains(h.behind, string(id))
 }

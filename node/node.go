@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
 	"github.com/kringdb/kring/node/internal/relay"
@@ -83,6 +84,7 @@ type Node struct {
 	catchUp      catchUp
 	pins         pins
 	backups      backupServer
+	fence        fence.Server
 	sending      sync.WaitGroup // snapshots that are being sent
 	// Bytes sent to joiners, and received as a joiner, since the start.
 	pacedSent, pacedReceived atomic.Uint64
@@ -213,6 +215,7 @@ func (n *Node) Run(ctx context.Context) error {
 	kringv1.RegisterPeerServiceServer(server, n)
 	kringv1.RegisterRecordsServiceServer(server, n)
 	kringv1.RegisterBackupServiceServer(server, n.backups)
+	kringv1.RegisterFenceServiceServer(server, &n.fence)
 	kringv1.RegisterRelayServiceServer(server, n)
 	kringv1.RegisterUsageServiceServer(server, n.usage)
 	kringv1.RegisterCheckServiceServer(server, n.checker)

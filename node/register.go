@@ -162,6 +162,7 @@ func (n *Node) take(t *ring.Table) {
 	if old := n.table.Load(); old == nil || old.Settings != t.Settings || !slices.Equal(old.Members, t.Members) {
 		n.engine.step(&replica.Standings{Members: t.Members, Settings: t.Settings})
 	}
+	n.fence.Set(t.Settings.Fence)
 	n.table.Store(t)
 	n.keepSettings(t)
 	n.engine.keepLinks(neighbours(t, n.self()))

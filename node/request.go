@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
@@ -25,6 +26,7 @@ type request struct {
 	counted  bool             // the node counts this request as in flight
 	size     int              // of the encoded response, once it is answered
 	mutation *mutation        // nil for a read
+	pass     *fence.Pass      // of an admitted write
 
 	withoutValue bool // a read that returns only the length of the value
 
@@ -80,6 +82,12 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	if err := n.checkLevel(r, req); err != nil {
 		return err
 	}
+	if isMutation(req.Op) && (req.Op != kringv1.Op_OP_TRANSACT || writes(req)) {
+		var refusal *kverr.Error
+		if r.pass, refusal = n.fence.Enter(req.Fence); refusal != nil {
+			return refusal
+		}
+	}
 	if full := n.disk().lacksRoom(r, req); full != "" {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)
 	}
@@ -97,6 +105,8 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 
 // discharge removes an answered request from the node's counts.
 func (n *Node) discharge(r *request) {
+	r.pass.Leave()
+	r.pass = nil
 	if !r.counted {
 		return
 	}

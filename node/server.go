@@ -126,6 +126,7 @@ func (n *Node) receive(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kringv
 			return kverr.ToGRPC(kverr.New(kverr.Corrupt, err.Error()))
 		}
 		n.fullPeers.set(from, pressure(in.DiskPressure))
+		n.fence.Hear(in.ClosedFence)
 		n.spareDisk(frame)
 		n.moveProgress.logged(frame, func(id ring.PartitionID, bytes int) { n.receivedAsJoiner(id, viaLog, bytes) })
 		n.engine.receive(&replica.Received{From: from, Boot: boot, Frame: frame})

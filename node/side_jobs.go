@@ -8,12 +8,14 @@ import (
 
 	"github.com/kringdb/kring/node/internal/backup"
 	"github.com/kringdb/kring/node/internal/feed"
+	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/integrity"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
+	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -35,6 +37,20 @@ func (n *Node) createSideJobs() {
 	})
 	n.frozen = &frozen.States{Store: n.cfg.Store, MaxKeys: maxScanKeys, MaxBytes: scanBytes}
 	n.surveyor = newSurveyor(n)
+	connectFence(&n.fence, n.engine, n.checkCluster)
+}
+
+// connectFence gives package fence what it needs of the engine.
+func connectFence(s *fence.Server, e *engine, checkCluster func(context.Context) error) {
+	s.CheckCluster = checkCluster
+	s.Logs = func() (logs []replica.Status) {
+		e.do(func(_ replica.Time, core *replica.Core) { logs = core.Status() })
+		return logs
+	}
+	s.Leased = func() (leased []replica.Position) {
+		e.do(func(now replica.Time, core *replica.Core) { leased = core.LeasedPositions(now) })
+		return leased
+	}
 }
 
 // noPartition makes side jobs share the rate limit of moves, and never that of re-replications.

@@ -10,7 +10,7 @@ import (
 type View struct {
 	Table  *ring.Table // nil: the node has no partition map yet
 	Silent []string    // IDs of the nodes that share partitions with this one and do not answer it
-	Behind []string    // IDs of the nodes whose standbys may lack data, as the coordinators last said
+	Behind []string    // IDs of the nodes whose sidelined copies may lack data, as the coordinators last said
 	// Current says that the leading coordinator has just answered a heartbeat, and that Table is not older than its map was.
 	Current bool
 }

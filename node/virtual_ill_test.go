@@ -48,7 +48,7 @@ func TestVirtualIllness(t *testing.T) {
 			require.NoError(t, err)
 			return time.Since(began)
 		}
-		standsBy := func() bool {
+		isAside := func() bool {
 			return !slices.ContainsFunc(v.coordinator.current().Partitions, func(p ring.Partition) bool {
 				return len(p.Joining) != 1 || p.Joining[0].Node != ill
 			})
@@ -67,7 +67,7 @@ func TestVirtualIllness(t *testing.T) {
 			})
 		})
 		v.sideline(ill, true)
-		await.Until(t, "it stands by", standsBy)
+		await.Until(t, "its copies are sidelined", isAside)
 		v.pass(time.Second)
 		for range 20 {
 			require.Less(t, write(), 10*time.Millisecond)
@@ -76,7 +76,7 @@ func TestVirtualIllness(t *testing.T) {
 		v.powerCut(other, rand.New(rand.NewPCG(1, 1)))
 		require.Less(t, write(), 3*time.Second)
 		v.start(other)
-		await.Until(t, "it stands by again", standsBy)
+		await.Until(t, "its copies are sidelined again", isAside)
 		cancel()
 		running.Wait()
 		v.sideline(ill, false)

@@ -16,7 +16,7 @@ package ring
 //	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states,
 //	   and serve continuous backups; gateways send keyspace notifications, and count their clients
 //	9  coordinators keep the weights of heavy partitions, groups of nodes, what operations have moved, and a note for each continuous backup;
-//	   nodes open links on demand
+//	   nodes open links on demand; a cluster can be read-only, or a standby
 const NewestLevel = 9
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -90,6 +90,9 @@ const OperationsLevel = 9
 
 // StreamTargetLevel is the cluster level from which coordinators note the progress of each continuous backup on its own.
 const StreamTargetLevel = 9
+
+// FenceLevel is the cluster level from which the partition map has Settings.Fence.
+const FenceLevel = 9
 
 // MaxTargetNameBytes limits the name under which coordinators note the target of a continuous backup.
 const MaxTargetNameBytes = 256

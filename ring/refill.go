@@ -259,8 +259,8 @@ func (p *placer) movable(part *placedPartition, h holder) bool {
 	return p.initial || !h.data && !h.coming || h.data && part.complete && p.mayEvict(part, h)
 }
 
-// mayEvict reports whether part may lose h, a copy with data. It loses one in each plan. A yielding standby may be the second,
-// because the first cannot leave while the standby is behind.
+// mayEvict reports whether part may lose h, a copy with data. It loses one in each plan. A yielding sidelined copy may be the second,
+// because the first cannot leave while the sidelined copy is behind.
 func (p *placer) mayEvict(part *placedPartition, h holder) bool {
 	n := &p.nodes[h.node]
 	return !part.evicted || n.standing == StandingAside && !n.counts && part.withData() > 1

@@ -150,7 +150,7 @@ type Member struct {
 // Replica returns m's node with its current disk.
 func (m *Member) Replica() Replica { return Replica{m.Node, m.Store} }
 
-// Settings are fixed when a cluster forms. Only Replicas, MinInSync, Level, DefaultTTLs, PrimaryZones and GroupSize can change later.
+// Settings are fixed when a cluster forms. Only Replicas, MinInSync, Level, DefaultTTLs, PrimaryZones, GroupSize and Fence can change later.
 type Settings struct {
 	ClusterID  string
 	Partitions uint32 // 1 to MaxPartitions
@@ -161,6 +161,7 @@ type Settings struct {
 	DefaultTTLs  DefaultTTLs
 	PrimaryZones PrimaryZones
 	GroupSize    uint32 // each partition stays within one group of at least so many nodes; 0: there are no groups
+	Fence        Fence
 }
 
 // Table is the partition map: everything that is needed to route a request. A published *Table is never modified.

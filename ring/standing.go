@@ -52,20 +52,20 @@ func (m *Member) Standing() Standing {
 // Aside reports whether primaries keep m out of their in-sync sets where they can. Its copies then follow the log as joiners.
 func (m *Member) Aside() bool { return m.Sidelined || m.Full }
 
-// StandsBy reports whether r, a joiner, is a standby: it stays out of the in-sync set only because its node is slow, and
-// enters it when another replica fails. A standby counts as a copy. A joiner on a full disk does not, because it may
+// StandsBy reports whether r, a joiner, is a sidelined copy: it stays out of the in-sync set only because its node is slow, and
+// enters it when another replica fails. A sidelined copy counts as a copy. A joiner on a full disk does not, because it may
 // have to drop entries.
 func (t *Table) StandsBy(r Replica) bool {
 	m := t.Member(r.Node)
 	return m != nil && m.Store == r.Store && m.Sidelined && m.Standing() < StandingFull
 }
 
-// HasCopy reports whether r is in sync in p, or a standby.
+// HasCopy reports whether r is in sync in p, or a sidelined copy.
 func (t *Table) HasCopy(p *Partition, r Replica) bool {
 	return p.IsInSync(r) || p.IsJoining(r) && t.StandsBy(r)
 }
 
-// Copies returns the in-sync replicas of p, and then its standbys. The caller must not modify the result.
+// Copies returns the in-sync replicas of p, and then its sidelined copies. The caller must not modify the result.
 func (t *Table) Copies(p *Partition) []Replica {
 	copies := p.InSync[:len(p.InSync):len(p.InSync)]
 	for _, r := range p.Joining {

@@ -112,9 +112,9 @@ func startFour(t *testing.T, i isolation) *breakable {
 func TestJobsBesideASidelinedNode(t *testing.T) {
 	b := startFour(t, isolation{})
 	b.befall(t, "sidelined")
-	standbys := b.member(t, ill).Report.StandbyCopies
-	require.Positive(t, standbys)
-	require.Regexp(t, fmt.Sprintf(`n1 +intact +%d `, standbys), b.succeeds(t, "check", "--wait"))
+	sidelined := b.member(t, ill).Report.StandbyCopies
+	require.Positive(t, sidelined)
+	require.Regexp(t, fmt.Sprintf(`n1 +intact +%d `, sidelined), b.succeeds(t, "check", "--wait"))
 	b.loaded(t, 0, "", func(func() map[string]uint64) {
 		for _, id := range []string{"n2", ill} {
 			b.restart(t, 0, id, func() {})

@@ -28,7 +28,7 @@ func TestSideline(t *testing.T) {
 	require.Contains(t, d.ok(t, "sideline", "n3"), "an operator asked for it")
 	_, code = d.kring(t, nil, "sideline", "n2")
 	require.Equal(t, exit.Failed, code, "one of three nodes is enough")
-	await.Until(t, "n3 only stands by", func() bool { n := node(3); return n.Sidelined && n.Copies == 0 && n.Primaries == 0 })
+	await.Until(t, "n3 has only sidelined copies", func() bool { n := node(3); return n.Sidelined && n.Copies == 0 && n.Primaries == 0 })
 	require.Contains(t, strings.Join(strings.Fields(d.ok(t, "status")), " "), "node n3 is sidelined")
 	require.Regexp(t, `sidelined +n3 is sidelined`, d.ok(t, "events"))
 	d.ok(t, "put", "greeting", "hello")

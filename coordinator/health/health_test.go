@@ -149,14 +149,23 @@ func TestEveryKindOfConcern(t *testing.T) {
 			func(c *cluster) { c.Nodes["n2"] = Node{Member: Member{Ahead: time.Hour}} }, func(c *cluster) { c.View["n2"] = plan.Condition{Skewed: true} },
 			func(c *cluster) { c.Gateways[0].Ahead = -time.Minute }, func(c *cluster) { c.Coordinators[0].Ahead = time.Minute },
 		},
-		concern.CoordinatorDown:    {func(c *cluster) { c.Coordinators[0].Alive = false }},
-		concern.SetBack:            {func(c *cluster) { c.Nodes["n2"] = Node{SetBack: 3} }},
-		concern.NodePath:           {func(c *cluster) { c.Nodes["n2"] = Node{Unreachable: []ring.NodeID{"n3"}} }},
-		concern.StaleMap:           {func(c *cluster) { c.Nodes["n2"] = Node{StaleMap: true} }},
-		concern.NotServing:         {func(c *cluster) { c.down(n2, n3) }},
-		concern.Clash:              {func(c *cluster) { c.Clashes = []*kringv1.GetClusterResponse_Clash{{Member: "node n1"}} }},
-		concern.Level:              {func(c *cluster) { c.Level.Now = 4 }},
-		concern.StreamStopped:      {saved(maxBackupLag + time.Second)},
+		concern.CoordinatorDown: {func(c *cluster) { c.Coordinators[0].Alive = false }},
+		concern.SetBack:         {func(c *cluster) { c.Nodes["n2"] = Node{SetBack: 3} }},
+		concern.NodePath:        {func(c *cluster) { c.Nodes["n2"] = Node{Unreachable: []ring.NodeID{"n3"}} }},
+		concern.StaleMap:        {func(c *cluster) { c.Nodes["n2"] = Node{StaleMap: true} }},
+		concern.NotServing:      {func(c *cluster) { c.down(n2, n3) }},
+		concern.Clash:           {func(c *cluster) { c.Clashes = []*kringv1.GetClusterResponse_Clash{{Member: "node n1"}} }},
+		concern.Level:           {func(c *cluster) { c.Level.Now = 4 }},
+		concern.StreamStopped:   {saved(maxBackupLag + time.Second)},
+		concern.ReadOnly:        {fenced(ring.FenceClosing, nil), fenced(ring.FenceReadOnly, nil)},
+		concern.StandbyBehind: {
+			fenced(ring.FencePromoting, func(*kringv1.StandbyNote) {}),
+			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.NotedUnixMillis -= maxFollowerSilence.Milliseconds() + 1000 }),
+			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.CurrentUnixMillis -= maxStandbyLag.Milliseconds() + 1000 }),
+			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.Progress.Problem = "the target is down" }),
+			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.Progress.Applied = nil }),
+			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.Lost = true }),
+		},
 		concern.GatewayPath:        {reports(concern.GatewayPath)},
 		concern.Detour:             {reports(concern.Detour)},
 		concern.CertificateInvalid: {reports(concern.CertificateInvalid)},
@@ -167,6 +176,9 @@ func TestEveryKindOfConcern(t *testing.T) {
 		return Concerns(&c.Input, waits)
 	}
 	require.Empty(t, find(healthy()))
+	standby := healthy()
+	fenced(ring.FenceStandby, func(*kringv1.StandbyNote) {})(standby)
+	require.Empty(t, find(standby))
 	for kind, changes := range causes {
 		require.Contains(t, concern.Kinds(), kind)
 		for i, change := range changes {
@@ -210,4 +222,16 @@ func checkEvents(t *testing.T, found []*kringv1.Concern, began time.Time) {
 	require.Len(t, ended, 1)
 	require.Equal(t, kringv1.Event_TYPE_RESOLVED, ended[0].GetType())
 	require.Empty(t, successor.Look(nil, append(stored, ended...), later.Add(4*Settle)))
+}
+
+// fenced closes the fence. If change is not nil, it gets the note of a standby that is current.
+func fenced(mode ring.FenceMode, change func(*kringv1.StandbyNote)) func(*cluster) {
+	return func(c *cluster) {
+		c.State.Table.Settings.Fence.Mode = mode
+		if now := c.Now.UnixMilli(); change != nil {
+			progress := &kringv1.StandbyProgress{Applied: new(kringv1.SegmentPlace)}
+			c.State.Standby = &kringv1.StandbyNote{Progress: progress, NotedUnixMillis: now, CurrentUnixMillis: now}
+			change(c.State.Standby)
+		}
+	}
 }

@@ -87,7 +87,7 @@ func (m *Plan) choose(in *Input) {
 			m.state.Ill++
 		}
 		p := &t.Partitions[i]
-		for _, r := range v.standbys {
+		for _, r := range v.sidelinedCopies {
 			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a place only at its own node
 				used.in[r.Node] += in.parts(p.ID)
 			}

@@ -35,7 +35,7 @@ type Condition struct {
 	Reporters int
 	// MayRun: even if it is silent, its process may only lack CPU time.
 	MayRun bool
-	// Follows has the partitions in which it is a standby that follows the log closely.
+	// Follows has the partitions in which it is a sidelined copy that follows the log closely.
 	Follows PartitionSet
 }
 

@@ -117,7 +117,7 @@ func (l *Remaining) obstacle(op *kringv1.Operation) string {
 		switch kind := op.GetKind(); {
 		case kind == state.OpReplication && l.missing(p) == 0, kind != state.OpReplication && !own.in(p) && !moves:
 		case to != "":
-			why = l.busyStandby(to)
+			why = l.busySidelined(to)
 		case moves && l.missing(p) < 0:
 			why = l.incomplete(p)
 		case kind == state.OpReplication || state.Leaves(op):
@@ -158,7 +158,7 @@ func (l *Remaining) noPlace(p *ring.Partition) string {
 	return "no other node can take a copy: add a node"
 }
 
-// behind returns which standby of p lacks data, or "".
+// behind returns which sidelined copy of p lacks data, or "".
 func (l *Remaining) behind(p *ring.Partition) string {
 	for _, r := range p.Joining {
 		switch {
@@ -172,8 +172,8 @@ func (l *Remaining) behind(p *ring.Partition) string {
 	return ""
 }
 
-// busyStandby returns why a sidelined node takes no further copy, or "".
-func (l *Remaining) busyStandby(node ring.NodeID) string {
+// busySidelined returns why a sidelined node takes no further copy, or "".
+func (l *Remaining) busySidelined(node ring.NodeID) string {
 	if m := l.Table.Member(node); m == nil || !m.Sidelined {
 		return ""
 	}
@@ -230,7 +230,7 @@ func (l *Remaining) missing(p *ring.Partition) int {
 	return int(l.Table.Settings.Replicas) - len(p.InSync) - len(l.following(p))
 }
 
-// following returns the standbys of p that could enter its in-sync set at once.
+// following returns the sidelined copies of p that could enter its in-sync set at once.
 func (l *Remaining) following(p *ring.Partition) []ring.Replica {
 	return Filter(p.Joining, func(r ring.Replica) bool { return l.View.Follows(l.Table, p, r) })
 }

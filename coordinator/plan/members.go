@@ -60,24 +60,24 @@ func (m *Plan) answers(r ring.Replica) bool {
 	return c != nil && c.standing < ring.StandingAway
 }
 
-// standsBy reports whether r, a joiner, may remain one for ever: its node is slow, or has no space. It then counts as no move, and a
+// staysJoiner reports whether r, a joiner, may remain one for ever: its node is slow, or has no space. It then counts as no move, and a
 // plan treats it like an in-sync copy.
-func (m *Plan) standsBy(r ring.Replica) bool {
+func (m *Plan) staysJoiner(r ring.Replica) bool {
 	return m.lives(r) && (m.member(r).Aside() || m.member(r).noSpace)
 }
 
 // receives reports whether r, a joiner, receives its copy now.
-func (m *Plan) receives(r ring.Replica) bool { return m.lives(r) && !m.standsBy(r) }
+func (m *Plan) receives(r ring.Replica) bool { return m.lives(r) && !m.staysJoiner(r) }
 
 // comes reports whether r, a joiner, may still complete its move. It may not if its node is draining.
 func (m *Plan) comes(r ring.Replica) bool {
-	return m.counts(r) && !m.standsBy(r) && !m.member(r).drains()
+	return m.counts(r) && !m.staysJoiner(r) && !m.member(r).drains()
 }
 
 // shortage describes which copies a partition has and how many it needs.
 type shortage struct {
 	alive  int            // live in-sync copies
-	held   []ring.Replica // in-sync copies and standbys that count
+	held   []ring.Replica // in-sync and sidelined copies that count
 	coming []ring.Replica // other joiners that count
 	need   int            // missing copies
 	urgent bool
@@ -90,7 +90,7 @@ func (m *Plan) assess(settings *ring.Settings, p *ring.Partition) shortage {
 	s := shortage{alive: len(Filter(p.InSync, m.lives)), held: Filter(p.InSync, m.counts), coming: Filter(p.Joining, m.comes)}
 	missing := int(settings.MinInSync) - len(Filter(s.held, m.lives)) - len(Filter(s.coming, m.lives))
 	for _, r := range p.Joining {
-		if m.standsBy(r) && m.counts(r) {
+		if m.staysJoiner(r) && m.counts(r) {
 			s.held = append(slices.Clip(s.held), r)
 			if !m.member(r).noSpace {
 				missing--

@@ -146,7 +146,7 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	})
 }
 
-// highest returns the highest need among the moves that nodes report. A joiner that is down or stands by reports none. The
+// highest returns the highest need among the moves that nodes report. A joiner that is down or sidelined reports none. The
 // caller must hold mu.
 func (m *Moves) highest(needs map[ring.PartitionID]need, now time.Time) (highest need) {
 	for _, n := range m.nodes {

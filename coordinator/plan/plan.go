@@ -15,7 +15,7 @@ import (
 //   - Make before break: a copy joins, catches up and is in sync before another leaves. A plan never shrinks an in-sync
 //     set below Settings.Replicas live copies.
 //   - A partition takes part in one move at a time. The plan counts moves in progress as done, so it adds to them
-//     instead of choosing again. A standby counts as a copy, but no other copy leaves while it is behind.
+//     instead of choosing again. A sidelined copy counts as a copy, but no other copy leaves while it is behind.
 //   - Re-replications come first, starting with the partitions that have the fewest copies. Drains, zones and balance follow.
 //     The limits apply to all moves except urgent re-replications: those are for partitions that accept no writes.
 //   - A primary whose copy must leave hands over first. The primary moves to its planned node once the copy there is in

@@ -31,7 +31,7 @@ func (m *Plan) List(in *Input) []Move {
 		p := &in.Table.Partitions[i]
 		for j, r := range v.coming {
 			mv := Move{Partition: p.ID, To: r, Bytes: sizeOf(in.Bytes, p.ID), UnderWay: true, Reason: ring.ReasonRepair}
-			if v.alive+len(v.standbys) >= int(in.Table.Settings.Replicas) && j < len(v.leaves) {
+			if v.alive+len(v.sidelinedCopies) >= int(in.Table.Settings.Replicas) && j < len(v.leaves) {
 				mv.From = v.leaves[j]
 				mv.Reason = m.reasonFor(p, mv.From, r)
 			}

@@ -28,9 +28,9 @@ func TestSidelinedNodeIsNoMove(t *testing.T) {
 	require.Empty(t, w.planner.plan.List(w.input()))
 }
 
-// TestOverdueNodeStandsByUntilItIsReplaced: the moves must not wait for the places that its joiners seem to take. And until a
+// TestOverdueNodeStaysAJoinerUntilItIsReplaced: the moves must not wait for the places that its joiners seem to take. And until a
 // new copy is in sync, the sidelined one is the partition's only reserve.
-func TestOverdueNodeStandsByUntilItIsReplaced(t *testing.T) {
+func TestOverdueNodeStaysAJoinerUntilItIsReplaced(t *testing.T) {
 	w := newWorld(t, 1, ring.Settings{ClusterID: "k", Partitions: 64, Replicas: 3, MinInSync: 2}, []string{""}, 5)
 	w.sideline("n03")
 	slow, copies := w.table.Member("n03").Replica(), CountJoins(w.table)["n03"]

@@ -63,13 +63,13 @@ func (v View) room(m *ring.Member) ring.Room {
 	return room
 }
 
-// Follows reports whether r, a joiner of p, is a standby that could enter the in-sync set at once.
+// Follows reports whether r, a joiner of p, is a sidelined copy that could enter the in-sync set at once.
 func (v View) Follows(t *ring.Table, p *ring.Partition, r ring.Replica) bool {
 	return v[r.Node].Follows.Has(p.ID) && t.StandsBy(r) && v.Standing(t.Member(r.Node)) < ring.StandingFull
 }
 
-// Standbys counts for each sidelined node the joiners that follow the log closely, and the others.
-func (v View) Standbys(t *ring.Table) (following, behind map[ring.NodeID]int) {
+// SidelinedCopies counts for each sidelined node the joiners that follow the log closely, and the others.
+func (v View) SidelinedCopies(t *ring.Table) (following, behind map[ring.NodeID]int) {
 	following, behind = map[ring.NodeID]int{}, map[ring.NodeID]int{}
 	for i := range t.Partitions {
 		for _, r := range t.Partitions[i].Joining {

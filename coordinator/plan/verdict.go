@@ -8,18 +8,18 @@ import (
 
 // verdict is the difference between a partition's configuration and its target.
 type verdict struct {
-	epoch    ring.Epoch     // of the configuration; zero: no verdict yet
-	rests    bool           // nothing to do and nothing in progress; the fields for moves are empty
-	alive    int            // live in-sync copies
-	short    int            // missing copies; copies that are moving count as present
-	urgent   bool           // see assess
-	coming   []ring.Replica // live joiners: each is a move
-	adds     []ring.Replica // still to join
-	begin    int            // how many of adds may join at once
-	leaves   []ring.Replica // in-sync replicas and standbys that leave after the others have joined
-	keeps    []ring.Replica // see keepsOf
-	standbys []ring.Replica // those in the target: they must follow the log before a copy leaves
-	sheds    shedding
+	epoch           ring.Epoch     // of the configuration; zero: no verdict yet
+	rests           bool           // nothing to do and nothing in progress; the fields for moves are empty
+	alive           int            // live in-sync copies
+	short           int            // missing copies; copies that are moving count as present
+	urgent          bool           // see assess
+	coming          []ring.Replica // live joiners: each is a move
+	adds            []ring.Replica // still to join
+	begin           int            // how many of adds may join at once
+	leaves          []ring.Replica // in-sync replicas and sidelined copies that leave after the others have joined
+	keeps           []ring.Replica // see keepsOf
+	sidelinedCopies []ring.Replica // those in the target: they must follow the log before a copy leaves
+	sheds           shedding
 	// ill: copies are being re-replicated, or are on nodes that do not answer, so handovers for balance must wait.
 	ill   bool
 	wish  PrimaryWish // zero: none
@@ -66,7 +66,7 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 		return v // the target was computed for another situation
 	}
 	covered := len(Without(target.holders, present...)) == 0
-	v.keeps, v.standbys = m.keepsOf(p, target.holders, present), Filter(target.holders, func(r ring.Replica) bool { return p.IsJoining(r) && m.standsBy(r) })
+	v.keeps, v.sidelinedCopies = m.keepsOf(p, target.holders, present), Filter(target.holders, func(r ring.Replica) bool { return p.IsJoining(r) && m.staysJoiner(r) })
 	v.leaves = Without(slices.Concat(p.InSync, Without(s.held, p.InSync...)), v.keeps...)
 	surplus := Without(Without(p.Joining, v.keeps...), v.leaves...)
 	if replicas == 1 && len(v.leaves) == 0 && len(target.holders) > 1 && !covered {
@@ -75,7 +75,7 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 	// Only the copies in the target stay. So all of them must be alive and have the data before others leave.
 	complete := covered && len(target.holders) >= replicas
 	switch {
-	case complete && (len(Without(v.leaves, p.Primary)) > 0 || len(v.standbys) > 0 && slices.ContainsFunc(surplus, m.lives)):
+	case complete && (len(Without(v.leaves, p.Primary)) > 0 || len(v.sidelinedCopies) > 0 && slices.ContainsFunc(surplus, m.lives)):
 		v.sheds = shedCopies
 	case len(surplus) > 0 && (complete || len(Filter(present, p.IsInSync)) >= replicas):
 		v.sheds = shedJoiners
@@ -140,14 +140,14 @@ func (m *Plan) primaryWishOf(p *ring.Partition, target *partitionTarget, v *verd
 }
 
 // mayShed reports whether the copies that leave p may do so now. The remaining ones must have all data, and be enough to serve. If
-// they need a standby for that, its primary adds it to the in-sync set.
+// they need a sidelined copy for that, its primary adds it to the in-sync set.
 func (v *verdict) mayShed(in *Input, p *ring.Partition) bool {
-	if v.sheds != shedCopies || len(v.standbys) == 0 {
+	if v.sheds != shedCopies || len(v.sidelinedCopies) == 0 {
 		return true
 	}
 	settings := in.Table.Settings
 	return len(Without(p.InSync, v.leaves...)) >= int(max(settings.MinInSync, min(settings.Replicas, 2))) &&
-		!slices.ContainsFunc(v.standbys, func(r ring.Replica) bool { return !in.View.Follows(in.Table, p, r) })
+		!slices.ContainsFunc(v.sidelinedCopies, func(r ring.Replica) bool { return !in.View.Follows(in.Table, p, r) })
 }
 
 // shed returns p without the copies that may leave, and the reason.
@@ -169,7 +169,7 @@ func (m *Plan) join(p *ring.Partition, target *partitionTarget, r ring.Replica) 
 	next = p.Clone()
 	next.Released = false
 	next.Joining = Filter(next.Joining, func(old ring.Replica) bool {
-		return old.Node != r.Node && (m.comes(old) || m.standsBy(old) || slices.Contains(target.holders, old))
+		return old.Node != r.Node && (m.comes(old) || m.staysJoiner(old) || slices.Contains(target.holders, old))
 	})
 	if len(next.InSync)+len(next.Joining) >= ring.MaxCopies {
 		return next, false

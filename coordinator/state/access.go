@@ -23,10 +23,7 @@ func (s *State) setToken(index uint64, c *kringv1.SetTokenCommand) error {
 		return kverr.Newf(kverr.UpgradeFirst, "tokens need cluster level %d, and the level is %d: once all members run this release, run "+
 			"'kring level raise'", ring.TokenLevel, s.Table.Settings.Level)
 	}
-	tokens := openAccess
-	if s.Access != nil {
-		tokens = s.Access.GetTokens()
-	}
+	tokens := s.tokens()
 	byName := func(t *kringv1.Token, name string) int { return cmp.Compare(t.GetName(), name) }
 	at, found := slices.BinarySearchFunc(tokens, c.GetName(), byName)
 	next := slices.Clone(tokens)
@@ -43,12 +40,21 @@ func (s *State) setToken(index uint64, c *kringv1.SetTokenCommand) error {
 		next = slices.Insert(next, at, c.GetToken())
 	}
 	s.Access = &kringv1.AccessList{Version: index, Tokens: next}
+	s.ownToken(c.GetName())
 	what := "was revoked"
 	if c.GetToken() != nil {
 		what = "was created"
 	}
 	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf("the token %s %s", c.GetName(), what)})
 	return nil
+}
+
+// tokens returns the present tokens, sorted by name. They must not be modified.
+func (s *State) tokens() []*kringv1.Token {
+	if s.Access == nil {
+		return openAccess
+	}
+	return s.Access.GetTokens()
 }
 
 // SetToken returns the command that stores a token, or removes it if token is nil.

@@ -66,7 +66,7 @@ func noteContinuous(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupR
 	own := slices.IndexFunc(old, func(n *kringv1.StreamNote) bool { return proto.Equal(n.GetTarget(), target) })
 	reports := c.GetStreamUnixMillis() > 0 && !c.GetForgetStream()
 	for i, n := range old {
-		saved := n.GetSavedUnixMillis()
+		saved, fence := n.GetSavedUnixMillis(), n.GetReadOnlyFence()
 		switch {
 		case c.GetForgetStream() && (n.GetTarget().GetName() == target.GetName() || target == nil && own < 0):
 			continue
@@ -74,12 +74,14 @@ func noteContinuous(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupR
 			// The continuous backup has probably named no target before its upgrade. If another one still names none, its note returns.
 			continue
 		case reports && i == own:
-			saved = max(saved, c.GetStreamUnixMillis())
+			saved, fence = max(saved, c.GetStreamUnixMillis()), max(fence, c.GetReadOnlyFence())
 		}
-		next = append(next, &kringv1.StreamNote{Target: n.GetTarget(), SavedUnixMillis: min(saved, now)})
+		next = append(next, &kringv1.StreamNote{Target: n.GetTarget(), SavedUnixMillis: min(saved, now), ReadOnlyFence: fence})
 	}
 	if reports && own < 0 {
-		next = append(next, &kringv1.StreamNote{Target: proto.CloneOf(target), SavedUnixMillis: min(c.GetStreamUnixMillis(), now)})
+		next = append(next, &kringv1.StreamNote{
+			Target: proto.CloneOf(target), SavedUnixMillis: min(c.GetStreamUnixMillis(), now), ReadOnlyFence: c.GetReadOnlyFence(),
+		})
 	}
 	if len(next) > maxContinuousNotes {
 		return nil, kverr.Newf(kverr.BadRequest, "the cluster watches at most %d continuous backups: retire one that 'kring status' "+

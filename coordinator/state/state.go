@@ -40,7 +40,8 @@ type State struct {
 	Events   []*kringv1.Event     // the newest events, by rising ID; never modified
 	// Sidelining is nil until the first command about it. Never modified.
 	Sidelining *kringv1.Sidelining
-	Weights    *kringv1.Weights // nil: all partitions are equal; never modified
+	Weights    *kringv1.Weights     // nil: all partitions are equal; never modified
+	Standby    *kringv1.StandbyNote // nil: the cluster has never followed a backup; never modified
 	noting     noting
 }
 
@@ -115,6 +116,10 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		r.Err = s.noteBackup(now, c.NoteBackup)
 	case *kringv1.CoordinatorCommand_RaiseVersions:
 		r.Err = s.raiseVersions(index, now, c.RaiseVersions)
+	case *kringv1.CoordinatorCommand_ChangeFence:
+		r.Err = s.changeFence(index, now, c.ChangeFence)
+	case *kringv1.CoordinatorCommand_NoteStandby:
+		s.noteStandby(now, c.NoteStandby)
 	case *kringv1.CoordinatorCommand_NoteEvents:
 		s.noteEvents(c.NoteEvents)
 	case *kringv1.CoordinatorCommand_ChangeCoordinator:
@@ -266,7 +271,7 @@ func (s *State) Clone() *State {
 		PartitionShort: slices.Clone(s.PartitionShort), Retired: maps.Clone(s.Retired),
 		Operations: operations{List: s.Operations.List, Tokens: maps.Clone(s.Operations.Tokens), Version: s.Operations.Version},
 		rebalance:  s.rebalance, Overrides: maps.Clone(s.Overrides), Leaving: maps.Clone(s.Leaving), Restored: s.Restored,
-		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights,
+		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights, Standby: s.Standby,
 		Events: s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other
 	}
 }

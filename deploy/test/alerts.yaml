@@ -160,6 +160,20 @@ tests:
         eval_time: 25m
         exp_samples:
           - {labels: '{alertname="KringBackupStreamStopped", namespace="prod", job="kv"}', value: 1}
+  - name: only a standby that falls behind raises an alert
+    interval: 1m
+    input_series:
+      - {series: 'kring_coordinator_standby_lag_seconds{namespace="prod", job="kv", instance="c1"}', values: 2+0x5 62+60x25}
+      - {series: 'kring_coordinator_concerns{namespace="prod", job="kv", instance="c1", kind="standby_behind", severity="degraded"}', values: 0+0x5 1+0x25}
+      - {series: 'kring_coordinator_standby_lag_seconds{namespace="prod", job="current", instance="c1"}', values: 2+0x30}
+      - {series: 'kring_coordinator_standby_lag_seconds{namespace="prod", job="current", instance="behind"}', values: 2+60x30}
+      - {series: 'kring_coordinator_standby_lag_seconds{namespace="prod", job="source", instance="c1"}', values: 0+0x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 5m, exp_samples: []}
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="KringStandbyBehind", namespace="prod", job="kv"}', value: 1}
   - name: a lock of over 10 s raises one alert for the partition that it waits for
     interval: 2m
     input_series:

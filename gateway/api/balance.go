@@ -56,7 +56,7 @@ type HeavyPartition struct {
 type Amounts struct {
 	Load       float64 `json:"load"` // of the partitions of which it is the primary
 	LoadShare  float64 `json:"load_share"`
-	Bytes      uint64  `json:"bytes"` // of its in-sync copies and standbys
+	Bytes      uint64  `json:"bytes"` // of its in-sync and sidelined copies
 	BytesShare uint64  `json:"bytes_share"`
 }
 

@@ -42,6 +42,8 @@ type Cluster struct {
 	Primaries             *Primaries      `json:"primaries,omitempty"` // nil: no zone is preferred
 	Checked               *Checked        `json:"checked,omitempty"`   // nil: no node reports
 	Balance               *Spread         `json:"balance,omitempty"`   // nil: the leader has not measured it
+	ReadOnly              bool            `json:"read_only,omitempty"` // it refuses the writes of clients, also as a standby
+	Standby               *Standby        `json:"standby,omitempty"`   // nil: it is none, or no leader answered
 }
 
 // Wait says why partitions do not serve, and what helps.

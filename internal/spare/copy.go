@@ -7,7 +7,7 @@ import "github.com/kringdb/kring/ring"
 // Others counts the replicas of a partition beside one whose node stands aside.
 type Others struct {
 	able   int // in sync, and could commit a write now
-	copies int // in sync or standing by
+	copies int // in sync or sidelined
 }
 
 // Add counts a replica on the member m. answers says whether it holds up no commit.
@@ -37,7 +37,7 @@ func (o *Others) Spare(m *ring.Member, replicas, minInSync int) bool {
 }
 
 // Stray reports whether p has all its copies on nodes that are up, so that another node may delete its former copy. behind
-// reports whether the standbys of a node may lack data.
+// reports whether the sidelined copies of a node may lack data.
 func Stray(t *ring.Table, p *ring.Partition, behind func(ring.NodeID) bool) bool {
 	here := 0
 	for _, r := range t.Copies(p) {

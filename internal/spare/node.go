@@ -10,7 +10,7 @@ import (
 )
 
 // Node returns why the node id may not stop, or "" if each of its partitions would then lack only that copy. stays reports whether
-// another node runs and will continue. behind reports whether its standbys may lack data.
+// another node runs and will continue. behind reports whether its sidelined copies may lack data.
 func Node(t *ring.Table, id ring.NodeID, stays, behind func(ring.NodeID) bool) (why string) {
 	member := t.Member(id)
 	if member == nil {

@@ -186,3 +186,8 @@ func (t *Tree) reserve() {
 		must(t.host.Take(needed))
 	}
 }
+
+// Mismatched reports whether err says that a head and its pages do not form a tree.
+func Mismatched(err error) bool {
+	return errors.Is(err, ErrChanged) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrForeign)
+}

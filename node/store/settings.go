@@ -18,13 +18,16 @@ import (
 //
 // Format 2 adds the cluster level. It is written only from level 1 on, because releases without levels cannot read it.
 // A cluster with a level refuses those releases anyway. Format 3 adds the default TTLs, and is written only if there are
-// some. Format 4 also has the size of groups, and is written only if there are groups.
+// some. Format 4 also has the size of groups, and is written only if there are groups. Format 5 also has the fence, and is
+// written only if that was ever closed.
 const (
 	settingsFile         = "SETTINGS"
 	settingsFormat       = "kring-settings 1"
 	settingsFormatLevel  = "kring-settings 2"
 	settingsFormatTTLs   = "kring-settings 3"
 	settingsFormatGroups = "kring-settings 4"
+	settingsFormatFence  = "kring-settings 5"
+	fenceLayout          = "%d %d %d %t"
 )
 
 func encodeSettings(s ring.Settings) []byte {
@@ -40,7 +43,10 @@ func encodeSettings(s ring.Settings) []byte {
 	}
 	fields = append(fields, textField{"level", number(s.Level)})
 	ttls := textField{"default_ttls", hex.EncodeToString([]byte(s.DefaultTTLs))}
-	switch {
+	switch f := s.Fence; {
+	case f != ring.Fence{}:
+		fence := textField{"fence", fmt.Sprintf(fenceLayout, f.Number, f.Holder, f.Mode, f.Promoted)}
+		return encodeText(settingsFormatFence, append(fields, textField{"group_size", number(s.GroupSize)}, fence, ttls)...)
 	case s.GroupSize != 0:
 		return encodeText(settingsFormatGroups, append(fields, textField{"group_size", number(s.GroupSize)}, ttls)...)
 	case s.DefaultTTLs != "":
@@ -62,11 +68,19 @@ func decodeSettings(b []byte) (s ring.Settings, err error) {
 	if bytes.HasPrefix(b, []byte(settingsFormatGroups+"\n")) {
 		format, names, numbers = settingsFormatGroups, append(names, "level", "group_size", "default_ttls"), append(numbers, &s.Level, &s.GroupSize)
 	}
+	if bytes.HasPrefix(b, []byte(settingsFormatFence+"\n")) {
+		format, names, numbers = settingsFormatFence, append(names, "level", "group_size", "fence", "default_ttls"), append(numbers, &s.Level, &s.GroupSize)
+	}
 	values, err := decodeText(b, format, names...)
 	if err != nil {
 		return ring.Settings{}, err
 	}
-	if format == settingsFormatTTLs || format == settingsFormatGroups {
+	if f := &s.Fence; format == settingsFormatFence {
+		if _, err := fmt.Sscanf(values[len(values)-2], fenceLayout, &f.Number, &f.Holder, &f.Mode, &f.Promoted); err != nil {
+			return ring.Settings{}, err
+		}
+	}
+	if names[len(names)-1] == "default_ttls" {
 		rules, err := hex.DecodeString(values[len(values)-1])
 		if err != nil {
 			return ring.Settings{}, err

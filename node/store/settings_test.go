@@ -43,3 +43,12 @@ func TestSettings(t *testing.T) {
 		require.ErrorIs(t, err, store.ErrCorrupt, "byte %d", i)
 	}
 }
+
+// Coordinators that are rebuilt from the nodes must not open a standby.
+func TestSettingsKeepTheFence(t *testing.T) {
+	want := ring.Settings{ClusterID: "c", Partitions: 4, Replicas: 1, MinInSync: 1, Level: ring.FenceLevel}
+	want.Fence = ring.Fence{Number: 7, Holder: 1 << 63, Mode: ring.FenceStandby, Promoted: true}
+	got, err := decodeSettings(encodeSettings(want))
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+}

@@ -121,6 +121,10 @@ var rules = map[string]rule{
 	kringv1.BackupService_ReserveBytes_FullMethodName:         {Node | Gateway, NoToken},
 	kringv1.BackupControlService_NoteBackup_FullMethodName:    {Node | Gateway, NoToken},
 	kringv1.BackupControlService_RaiseVersions_FullMethodName: {Admin, AdminToken},
+
+	kringv1.FenceService_AwaitFence_FullMethodName:         {Node | Gateway, NoToken},
+	kringv1.FenceControlService_NoteStandby_FullMethodName: {Node | Gateway, NoToken},
+	kringv1.FenceControlService_ChangeFence_FullMethodName: {Admin, AdminToken},
 }
 
 // Methods returns all methods, sorted.

@@ -47,6 +47,7 @@ const (
 	Unauthenticated     = kringv1.ErrorCode_ERROR_CODE_UNAUTHENTICATED
 	Forbidden           = kringv1.ErrorCode_ERROR_CODE_FORBIDDEN
 	RateLimited         = kringv1.ErrorCode_ERROR_CODE_RATE_LIMITED
+	ReadOnly            = kringv1.ErrorCode_ERROR_CODE_READ_ONLY
 )
 
 // Error is a code with a message for the user and, for refusals, the time to wait before a retry.
@@ -178,6 +179,7 @@ var table = map[Code]traits{
 	Unauthenticated:     {"unauthenticated", codes.Unauthenticated, false, OutcomeNone},
 	Forbidden:           {"forbidden", codes.PermissionDenied, false, OutcomeNone},
 	RateLimited:         {"rate_limited", codes.ResourceExhausted, true, OutcomeNone},
+	ReadOnly:            {"read_only", codes.FailedPrecondition, false, OutcomeNone},
 }
 
 // Name is the code's published name: "not_found".

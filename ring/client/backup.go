@@ -151,6 +151,9 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 		}
 	}
 	all.UnixMillis = momentOf(own, times)
+	if f := t.Settings.Fence; f.Mode == ring.FenceReadOnly {
+		all.ReadOnlyFence = f.Number
+	}
 	return all, failure
 }
 

@@ -36,6 +36,7 @@ type call struct {
 	guarded         bool                    // see Guarded
 	readLimit       int                     // of the values that a transaction reads; 0: MaxAtomicBytes
 	slot            *sharedSlot             // of the read that this call is a part of; nil: none
+	fence           uint64                  // of a write into a standby; 0: none
 
 	// State of the attempts.
 	partition ring.PartitionID
@@ -143,6 +144,7 @@ func (c *Client) fill(w *waiter, q *call) {
 	}
 	w.bytes = len(q.key) + len(q.value) + len(r.IdempotencyKey)
 	r.ReadLimit, r.ReserveExtraMillis = uint32(q.readLimit), uint32(q.reserveExtra.Milliseconds())
+	r.Fence = q.fence
 	r.Parts, r.Guarded, w.reserved = q.parts, q.guarded, q.reservation != 0 || q.reserved
 	for _, p := range q.parts {
 		w.bytes += len(p.GetKey()) + len(p.GetValue()) + p.GetAttributes().SizeVT() + p.GetCondition().SizeVT()

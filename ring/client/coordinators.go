@@ -64,11 +64,12 @@ type api struct {
 	kringv1.OperationsServiceClient
 	kringv1.AccessServiceClient
 	kringv1.BackupControlServiceClient
+	kringv1.FenceControlServiceClient
 }
 
 func newAPI(conn *grpc.ClientConn) api {
 	return api{kringv1.NewCoordinatorServiceClient(conn), kringv1.NewOperationsServiceClient(conn), kringv1.NewAccessServiceClient(conn),
-		kringv1.NewBackupControlServiceClient(conn)}
+		kringv1.NewBackupControlServiceClient(conn), kringv1.NewFenceControlServiceClient(conn)}
 }
 
 // seedConn is a connection and the number of calls that use it now. It is closed once it is idle and its address is no

@@ -66,10 +66,17 @@ const Overload Kind = "overload"
 // StreamStopped is a warning: a continuous backup has run, and no longer saves the changes.
 const StreamStopped Kind = "stream_stopped"
 
+// ReadOnly is a warning: an operator has stopped the writes.
+const ReadOnly Kind = "read_only"
+
+// StandbyBehind makes a standby degraded: it could not take over with the source's recent keys.
+const StandbyBehind Kind = "standby_behind"
+
 var (
-	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined}
-	warnings  = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
-		HotPartition, LargePartition, FewPartitions}
+	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
+		StandbyBehind}
+	warnings = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
+		HotPartition, LargePartition, FewPartitions, ReadOnly}
 )
 
 // Kinds returns all kinds of this release.

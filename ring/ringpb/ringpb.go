@@ -93,6 +93,7 @@ func FromSettings(s ring.Settings) *kringv1.Settings {
 	return &kringv1.Settings{
 		ClusterId: s.ClusterID, Partitions: s.Partitions, Replicas: s.Replicas, MinInSync: s.MinInSync, Level: s.Level,
 		DefaultTtls: FromDefaultTTLs(s.DefaultTTLs), PrimaryZones: string(s.PrimaryZones), GroupSize: s.GroupSize,
+		Fence: FromFence(s.Fence),
 	}
 }
 
@@ -101,8 +102,21 @@ func ToSettings(s *kringv1.Settings) ring.Settings {
 	return ring.Settings{
 		ClusterID: s.GetClusterId(), Partitions: s.GetPartitions(), Replicas: s.GetReplicas(), MinInSync: s.GetMinInSync(),
 		Level: s.GetLevel(), DefaultTTLs: ToDefaultTTLs(s.GetDefaultTtls()), PrimaryZones: ring.PrimaryZones(s.GetPrimaryZones()),
-		GroupSize: s.GetGroupSize(),
+		GroupSize: s.GetGroupSize(), Fence: ToFence(s.GetFence()),
 	}
+}
+
+// FromFence encodes f. The zero value becomes nil, because older releases stop at a field that they do not know.
+func FromFence(f ring.Fence) *kringv1.Fence {
+	if f == (ring.Fence{}) {
+		return nil
+	}
+	return &kringv1.Fence{Number: f.Number, Mode: kringv1.Fence_Mode(f.Mode), Holder: f.Holder, Promoted: f.Promoted}
+}
+
+// ToFence decodes f.
+func ToFence(f *kringv1.Fence) ring.Fence {
+	return ring.Fence{Number: f.GetNumber(), Mode: ring.FenceMode(f.GetMode()), Holder: f.GetHolder(), Promoted: f.GetPromoted()}
 }
 
 // FromTable encodes t.

@@ -27,15 +27,21 @@ type stretch struct {
 	count  int
 }
 
-// chains returns the chains in the order in which their backups were taken. If two folders continue the same one, a process
-// has taken over from another. Both have exact moments. The one that has branched off first is of the newer process.
-func (c *catalog) chains() (all []chain) {
-	follows, begins, live := make(map[string]folder), make(map[string]*Info), liveFolders(c.sizes)
+// successors returns the folder that continues each folder. If two folders continue the same one, a process has taken over from
+// another. Both have exact moments. The one that has branched off first is of the newer process.
+func (c *catalog) successors() map[string]folder {
+	follows := make(map[string]folder)
 	for _, f := range folders(c.sizes) {
 		if other, ok := follows[f.parent]; !ok || f.after <= other.after {
 			follows[f.parent] = f
 		}
 	}
+	return follows
+}
+
+// chains returns the chains in the order in which their backups were taken.
+func (c *catalog) chains() (all []chain) {
+	follows, begins, live := c.successors(), make(map[string]*Info), liveFolders(c.sizes)
 	for _, info := range c.backups {
 		if info.m != nil && info.m.Folder != "" {
 			begins[info.m.Folder], all = info, append(all, chain{base: info, live: live[info.m.Folder]})

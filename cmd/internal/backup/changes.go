@@ -52,7 +52,7 @@ func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(
 		case ch.base.err != nil:
 			return reached, fmt.Errorf("the moments after the backup of %s cannot be restored: %w\n%s", Stamp(ch.base.Moment), ch.base.err, skipAdvice(chains[i+1:]))
 		case ch.base.Moment.After(reached) && !sameCut(ch.base.Moment, reached):
-			o.Say(fmt.Sprintf("warning: the changes between %s and %s are not in the stream", Stamp(reached), Stamp(ch.base.Moment)))
+			o.Say(fmt.Sprintf("warning: the changes between %s and %s are not in the continuous backup", Stamp(reached), Stamp(ch.base.Moment)))
 		}
 		r := replay{Common: o.Common, catalog: c, chain: ch, from: o.Since.UnixMilli() + 1}
 		r.ends = func(n segmentName) bool { return !n.partial && n.moment >= o.Until.UnixMilli() }
@@ -82,7 +82,7 @@ func (o *ChangesOptions) visitPages(n segmentName, pages []logPage, visit func(C
 		return nil
 	}
 	if !n.partial && timeOf(n.moment).Sub(timeOf(n.after)) > maxPause {
-		o.Say(fmt.Sprintf("warning: the stream has no moment between %s and %s, so it has only the last change of each key in that time",
+		o.Say(fmt.Sprintf("warning: the continuous backup has no moment between %s and %s, so it has only the last change of each key in that time",
 			Stamp(timeOf(n.after)), Stamp(timeOf(n.moment))))
 	}
 	for _, p := range pages {

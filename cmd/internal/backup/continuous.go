@@ -47,7 +47,7 @@ const (
 )
 
 // ErrSuperseded means that another process has begun a continuous backup into the target, or that another cluster has taken it over.
-var ErrSuperseded = errors.New("a newer kring backup has taken over the stream into")
+var ErrSuperseded = errors.New("a newer kring backup has taken over the continuous backup into")
 
 // final is an error that only a new run can overcome.
 type final struct{ error }
@@ -70,6 +70,7 @@ type continuous struct {
 	claim        *claim
 	sayUnwatched func()
 	mustWrite    atomic.Bool // the next cut needs a segment
+	tokens       tokenWatch
 
 	cuts            cutter
 	reading         sync.Mutex // of tip, during a request too
@@ -128,7 +129,7 @@ func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, 
 	}
 	s := &continuous{ContinuousOptions: o, cluster: c, target: t, id: at.GetClusterId(), toRead: make(chan struct{}, 1), toWrite: make(chan struct{}, 1)}
 	s.sayUnwatched = sync.OnceFunc(func() {
-		s.Say(fmt.Sprintf("warning: below cluster level %d, this stream hides that another one has stopped. Once all members run this "+
+		s.Say(fmt.Sprintf("warning: below cluster level %d, this continuous backup hides that another one has stopped. Once all members run this "+
 			"release, run 'kring level raise'", ring.StreamTargetLevel))
 	})
 	if _, err := c.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id}); err != nil { // the cluster may not serve continuous backups
@@ -181,7 +182,7 @@ func (s *continuous) resume(ctx context.Context, c *catalog) error {
 		return err
 	}
 	s.TakeOver = false
-	s.Say(fmt.Sprintf("resuming the stream in %s after %s", s.target, Stamp(timeOf(t.moment))))
+	s.Say(fmt.Sprintf("resuming the continuous backup in %s after %s", s.target, Stamp(timeOf(t.moment))))
 	s.OnBegin(s.id)
 	return nil
 }
@@ -204,6 +205,13 @@ func (s *continuous) begun() bool {
 	return s.base != nil
 }
 
+// proven reports whether a period has begun, and the last audit has found its files.
+func (s *continuous) proven() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.base != nil && s.doubt == nil
+}
+
 // endPeriod prepares a new period if err is an obstacle. It returns any other error. No loop may run.
 func (s *continuous) endPeriod(err error) error {
 	if !errors.As(err, new(obstacle)) {
@@ -221,7 +229,9 @@ func (s *continuous) run(ctx context.Context) error {
 	for wait := (backoff.Backoff{Base: cutEvery, Max: retryBackupAfter}); ; {
 		began := time.Now()
 		group, period := errgroup.WithContext(ctx)
-		for _, loop := range []func(context.Context) error{s.cutLoop, s.readLoop, s.writeLoop, s.backupLoop, s.auditLoop, s.reportLoop} {
+		for _, loop := range []func(context.Context) error{
+			s.cutLoop, s.readLoop, s.writeLoop, s.backupLoop, s.auditLoop, s.reportLoop, s.tokenLoop, s.pulseLoop,
+		} {
 			group.Go(func() error { return loop(period) })
 		}
 		failure := group.Wait()
@@ -281,14 +291,14 @@ func (s *continuous) stop(ctx context.Context) error {
 		err = cmp.Or(err, writing.Wait())
 	}
 	if err != nil {
-		return fmt.Errorf("the last writes are not saved: %w\nTo save them, start the stream again while the cluster and the target answer", err)
+		return fmt.Errorf("the last writes are not saved: %w\nTo save them, start the continuous backup again while the cluster and the target answer", err)
 	}
 	limited, cancel := context.WithTimeout(ctx, cutEvery)
 	defer cancel()
-	if _, err := s.report(limited, last.GetUnixMillis()); err != nil {
+	if _, err := s.report(limited, last.GetUnixMillis(), s.out.savedFence()); err != nil {
 		s.Say(fmt.Sprintf("kring status does not show the last moment: %v", err))
 	}
-	s.Say(fmt.Sprintf("the stream has ended, and %s has all writes up to %s", s.target, Stamp(timeOf(last.GetUnixMillis()))))
+	s.Say(fmt.Sprintf("the continuous backup has ended, and %s has all writes up to %s", s.target, Stamp(timeOf(last.GetUnixMillis()))))
 	return nil
 }
 
@@ -300,7 +310,7 @@ func (s *continuous) persist(ctx context.Context, do func(context.Context) error
 	for wait := (backoff.Backoff{Base: cutEvery / 4, Max: 2 * cutEvery}); ; {
 		switch err := do(ctx); {
 		case err == nil && last != nil:
-			s.Say("the stream saves again")
+			s.Say("the continuous backup saves again")
 			return nil //nolint:nilerr // last is an earlier failure
 		case err == nil || ends(err):
 			return err
@@ -311,7 +321,7 @@ func (s *continuous) persist(ctx context.Context, do func(context.Context) error
 		}
 		if time.Since(said) >= retryBackupAfter {
 			said = time.Now()
-			s.Say(fmt.Sprintf("warning: the stream cannot save its changes now. It keeps them, and tries again: %v", last))
+			s.Say(fmt.Sprintf("warning: the continuous backup cannot save its changes now. It keeps them, and tries again: %v", last))
 			if errors.Is(last, target.ErrFull) { // the next backup, which would prune, may be hours away
 				newTaker(ctx, s.cluster, s.target, TakeOptions{Common: s.Common, Keep: s.Keep}).makeRoom(ctx)
 			}

@@ -41,7 +41,7 @@ func (s *continuous) auditLoop(ctx context.Context) error {
 		case news && errors.Is(err, ErrDamaged):
 			s.Say(fmt.Sprintf("warning: the newest moments cannot be restored, because %v. A backup now begins a new period", err))
 		case news:
-			s.Say(fmt.Sprintf("warning: the stream cannot check its files, and tries again: %v", err))
+			s.Say(fmt.Sprintf("warning: the continuous backup cannot check its files, and tries again: %v", err))
 		}
 		if err != nil && !errors.Is(err, ErrDamaged) {
 			wait = retryAuditAfter
@@ -139,26 +139,25 @@ func TargetName(location string) string {
 // reportLoop tells the coordinators how far the continuous backup is. The continuous backup continues without them.
 func (s *continuous) reportLoop(ctx context.Context) error {
 	var reported int64
+	var reportedFence uint64 // kring readonly waits for a new one
 	for failed := false; backoff.Pause(ctx, cutEvery); {
 		saved, _ := s.out.saved()
-		s.mu.Lock()
-		proven := s.base != nil && s.doubt == nil
-		s.mu.Unlock()
-		if !proven || timeOf(saved).Sub(timeOf(reported)).Abs() < reportEvery {
+		fence := s.out.savedFence()
+		if !s.proven() || timeOf(saved).Sub(timeOf(reported)).Abs() < reportEvery && fence == reportedFence {
 			continue
 		}
-		notes, err := s.report(ctx, saved)
+		notes, err := s.report(ctx, saved, fence)
 		switch {
 		case err != nil && !failed && ctx.Err() == nil:
-			s.Say(fmt.Sprintf("the stream continues, but kring status and the metrics do not show that: %v", err))
+			s.Say(fmt.Sprintf("the continuous backup still runs, but kring status and the metrics do not show that: %v", err))
 		case err == nil && len(notes.GetStreams()) == 0:
 			s.sayUnwatched()
 		}
-		reported, failed = saved, err != nil
+		reported, reportedFence, failed = saved, fence, err != nil
 	}
 	return context.Cause(ctx)
 }
 
-func (s *continuous) report(ctx context.Context, saved int64) (*kringv1.BackupNotes, error) {
-	return noteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{StreamUnixMillis: saved, StreamTarget: s.named})()
+func (s *continuous) report(ctx context.Context, saved int64, fence uint64) (*kringv1.BackupNotes, error) {
+	return noteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{StreamUnixMillis: saved, StreamTarget: s.named, ReadOnlyFence: fence})()
 }

@@ -34,7 +34,7 @@ func (s *continuous) backupLoop(ctx context.Context) error {
 			return err
 		default:
 			wait = min(s.Every, retryBackupAfter)
-			s.Say(fmt.Sprintf("the stream continues, but a backup beside it has failed: %v", err))
+			s.Say(fmt.Sprintf("the continuous backup still runs, but a backup beside it has failed: %v", err))
 		}
 	}
 	return context.Cause(ctx)
@@ -118,11 +118,11 @@ func (b *cutBackup) complete(ctx context.Context, m *manifest) {
 		s.cuts.setEarly(false)
 		s.begin(m, newTip(m), stretch{folder: noFolder}, b.folder)
 		if err := s.out.flush(ctx); err != nil && ctx.Err() == nil {
-			s.Say(fmt.Sprintf("the stream cannot begin its folder yet: %v", err))
+			s.Say(fmt.Sprintf("the continuous backup cannot begin its folder yet: %v", err))
 		}
 		s.OnBegin(s.id)
 	}
 	if begins {
-		s.Say(fmt.Sprintf("a period begins at %s: the stream now saves the changes of every second", Stamp(m.Moment)))
+		s.Say(fmt.Sprintf("a period begins at %s: the continuous backup now saves the changes of every second", Stamp(m.Moment)))
 	}
 }

@@ -22,8 +22,10 @@ const (
 type unsaved struct {
 	name    segmentName // without a folder and a number
 	changed map[uint32]position
-	body    []byte // as it is stored
-	begins  string // the folder; empty: this is a segment
+	body    []byte  // as it is stored
+	begins  string  // the folder; empty: this is a segment
+	tokens  *[]byte // as in segmentHeader
+	fence   uint64  // as in tip
 }
 
 func (u *unsaved) bytes() int { return len(u.body) + positionBytes*(len(u.changed)+1) }
@@ -39,6 +41,7 @@ type outbox struct {
 	added, written int     // of all items so far
 	reached        int64   // the newest moment whose state is in the target or in waiting
 	end            stretch // in the target
+	fence          uint64  // the highest of the segments in the target
 
 	writing   sync.Mutex // of the next fields, and of changes to end
 	marker    string     // of end's folder
@@ -64,7 +67,7 @@ func (o *outbox) reset(t *tip, end stretch) {
 	defer o.writing.Unlock()
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.waiting, o.bytes, o.written, o.reached, o.end = nil, 0, o.added, t.moment, end
+	o.waiting, o.bytes, o.written, o.reached, o.end, o.fence = nil, 0, o.added, t.moment, end, 0
 	o.positions, o.checked, o.batch = slices.Clone(t.positions), t.moment, nil
 }
 
@@ -95,6 +98,13 @@ func (o *outbox) saved() (int64, stretch) {
 		return o.waiting[0].name.after, o.end
 	}
 	return o.reached, o.end
+}
+
+// savedFence returns the number of the newest fence under which the target has a cut of the read-only cluster; 0: none.
+func (o *outbox) savedFence() uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.fence
 }
 
 // flush writes what was added before the call.
@@ -131,7 +141,7 @@ func (o *outbox) writeNext(ctx context.Context, goal int) (done bool, err error)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, u := range waiting[:b.items] {
-		o.bytes -= u.bytes()
+		o.bytes, o.fence = o.bytes-u.bytes(), max(o.fence, u.fence)
 	}
 	o.waiting, o.written, o.end, o.batch = slices.Delete(o.waiting, 0, b.items), o.written+b.items, b.end, nil
 	return false, nil
@@ -162,7 +172,7 @@ func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
 		for id, p := range u.changed {
 			o.positions[id] = p
 		}
-		h := segmentHeader{Name: n.String(), Positions: u.changed}
+		h := segmentHeader{Name: n.String(), Positions: u.changed, Tokens: u.tokens, ReadOnly: u.fence != 0}
 		if n.hasAllPositions() {
 			h.Positions = make(map[uint32]position, len(o.positions))
 			for id, p := range o.positions {

@@ -125,7 +125,7 @@ func (s *continuous) readNext(ctx context.Context) (bool, error) {
 	case err != nil:
 		return false, err
 	case len(ranges) == 0:
-		return true, s.complete(c)
+		return true, s.complete(ctx, c)
 	case t.bytes >= cmp.Or(s.segmentBytes, fileBytes):
 		return true, t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), true)
 	}
@@ -143,12 +143,19 @@ func (s *continuous) readNext(ctx context.Context) (bool, error) {
 }
 
 // complete hands the segment of a cut to the outbox, once the tip has reached that cut.
-func (s *continuous) complete(c *cut) error {
+func (s *continuous) complete(ctx context.Context, c *cut) error {
 	t := s.tip
 	if !t.unfinished {
 		t.moment = c.GetUnixMillis() // no key has changed
 	}
-	if c.force || t.unfinished || len(t.changed) > 0 || timeOf(t.moment).Sub(timeOf(t.written)) >= idleSegmentEvery {
+	fence := s.savedFence(ctx, c)
+	tokens := s.tokens.newest.Load()
+	if tokens != t.tokens {
+		t.tokens, t.newTokens = tokens, &tokens.stored
+	}
+	news := fence != t.fence || t.newTokens != nil
+	t.fence = fence
+	if c.force || news || t.unfinished || len(t.changed) > 0 || timeOf(t.moment).Sub(timeOf(t.written)) >= idleSegmentEvery {
 		if err := t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), false); err != nil {
 			return err
 		}
@@ -221,7 +228,7 @@ func (c *cut) missing(positions []position) (ranges []*kringv1.LogRange, _ error
 		marked := max(p.mark().GetSeq(), p.Seq)
 		switch {
 		case !p.leadsTo(at) || marked > at.GetSeq():
-			return nil, obstaclef("the log of partition %d does not continue the stream: its disks were set back, or an operator has "+
+			return nil, obstaclef("the log of partition %d does not follow from the last segment: its disks were set back, or an operator has "+
 				"overridden it", i)
 		case p.Seq < at.GetSeq() || !p.samePrimary(at):
 			ranges = append(ranges, &kringv1.LogRange{Partition: uint32(i), Since: p.Seq, Until: at.GetSeq(), MarkSeq: marked})
@@ -246,11 +253,11 @@ func (c *cut) advance(positions []position, page *kringv1.LogPage) (err error) {
 	id := page.GetPartition()
 	switch {
 	case page.GetTrimmed():
-		return obstaclef("the nodes no longer have the log of partition %d: the stream was interrupted or too slow for their --history", id)
+		return obstaclef("the nodes no longer have the log of partition %d: the continuous backup was interrupted or too slow for their --history", id)
 	case id >= uint32(len(positions)) || page.GetSince() != positions[id].Seq || page.GetSeq() > c.Partitions[id].GetSeq():
 		return fmt.Errorf("the gateway has sent a page of partition %d that was not asked for", id)
 	case !c.proves(&positions[id], page):
-		return obstaclef("partition %d cannot prove that its log continues the stream: its primary or its disks have changed", id)
+		return obstaclef("partition %d cannot prove that its log follows from the last segment: its primary or its disks have changed", id)
 	}
 	p, at := &positions[id], c.Partitions[id]
 	mark := &kringv1.BackupMark{Seq: page.GetSeq(), Fingerprint: page.GetFingerprint(), Epoch: at.GetEpoch(), Run: at.GetRun()}

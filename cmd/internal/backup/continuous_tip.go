@@ -16,10 +16,14 @@ type tip struct {
 	unfinished bool  // keys have changed after that cut
 	written    int64 // the moment of the last segment
 
+	fence  uint64       // of the last cut, if the cluster was read-only; 0: it was not
+	tokens *savedTokens // the newest ones in this folder; nil: none
+
 	// The next segment.
-	pages   []*kringv1.LogPage
-	bytes   int
-	changed map[uint32]bool // partitions
+	pages     []*kringv1.LogPage
+	bytes     int
+	changed   map[uint32]bool // partitions
+	newTokens *[]byte         // nil: none
 }
 
 // newTip returns the tip of a continuous backup that has no segment after a backup.
@@ -83,6 +87,10 @@ func (t *tip) emit(to *outbox, keys crypt.PublicKeys, moment int64, partial bool
 	if u.body, err = encodePages(t.pages, keys); err != nil {
 		return err
 	}
+	u.tokens, t.newTokens = t.newTokens, nil
+	if !partial {
+		u.fence = t.fence
+	}
 	to.add(u)
 	t.pages, t.bytes = nil, 0
 	clear(t.changed)
@@ -96,10 +104,11 @@ func (t *tip) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
 		return nil
 	}
 	t.written = t.moment
-	return (&tip{moment: t.moment}).emit(to, keys, t.moment, false)
+	return (&tip{moment: t.moment, fence: t.fence}).emit(to, keys, t.moment, false)
 }
 
 // emitFolder makes the segments after the tip go into a new folder.
 func (t *tip) emitFolder(to *outbox, id string) {
+	t.tokens, t.fence = nil, 0 // a reader may begin here, so the next segment repeats them
 	to.add(&unsaved{name: segmentName{after: t.moment, moment: t.moment}, begins: id})
 }

@@ -38,9 +38,8 @@
 // The catalog alone decides which moments a target has (chain.go). A chain is a backup and its segments. A span is the time for
 // which one cut of a chain is valid. Periods, restores, changes, retention and the target's owner all derive from these.
 //
-// A reader can follow a target: it takes the spans of the last chain that end after its own moment, and continues with the
-// chain's next backup. A chain without a next one ends in a gap. Each record is the whole state of its key, so the reader may
-// apply a segment twice.
+// A Tail follows a target for a standby: it reads the folders from its own place on, as long as they lead to the last chain.
+// Each record is the whole state of its key, so the reader may apply a segment twice.
 //
 // # Files
 //
@@ -51,10 +50,12 @@
 //	writer             a random name of the run that may write; a newer run takes over
 //	streamer           the same for a continuous backup
 //	stream/FOLDER/NUMBER-AFTER-MOMENT  a segment (segment.go); FOLDER has a marker (folder.go)
+//	idle/until         until when an idle cluster has had the state of the last segment (pulse.go)
 //
-// Stored names and messages call a continuous backup a stream, as released versions do.
+// Stored names call a continuous backup a stream, as released versions do.
 //
-// Only unfinished.json, writer and streamer are ever overwritten. If the target refuses that, they continue as
+// Apart from idle/until, only unfinished.json, writer and streamer are ever overwritten.
+// If the target refuses that, they continue as
 // unfinished-1.json, writer-1 and so on. markers.go describes the empty files with which restores and checks inform
 // later runs.
 //

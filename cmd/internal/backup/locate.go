@@ -47,7 +47,7 @@ func (c *catalog) locate(ctx context.Context, at time.Time, o Common) (point, er
 	case refusal != nil && !found.within:
 		return alone, refusal
 	case errors.Is(refusal, errWrongClock):
-		o.Say(fmt.Sprintf("warning: a clock was wrong, so %s may have passed twice. The stream that was saved last counts", Stamp(at)))
+		o.Say(fmt.Sprintf("warning: a clock was wrong, so %s may have passed twice. The continuous backup that was saved last counts", Stamp(at)))
 	case refusal == nil && !found.moment.After(newest): // a backup beside the continuous backup is newer
 		return alone, nil
 	}

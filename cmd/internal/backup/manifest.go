@@ -172,7 +172,7 @@ func decodeManifest(name string, b []byte) (*manifest, error) {
 		return nil, damaged(name, "its partitions or files are out of range")
 	}
 	if m.Folder != "" && !folderID.MatchString(m.Folder) {
-		return nil, damaged(name, "the folder of its stream is not valid")
+		return nil, damaged(name, "the folder of its continuous backup is not valid")
 	}
 	if m.encrypted() != (e.Format == encryptedFormat) {
 		return nil, damaged(name, "its format is wrong")

@@ -41,7 +41,7 @@ func Periods(ctx context.Context, t target.Target, o Common, verify bool) ([]Per
 	var done atomic.Int64
 	err = each(ctx, parallel, len(chains), func(ctx context.Context, i int) (err error) {
 		parts[i], err = c.periodsOf(ctx, o, chains[i], verify, p)
-		o.Progress("reading the stream", done.Add(1), int64(len(chains)))
+		o.Progress("reading the continuous backup", done.Add(1), int64(len(chains)))
 		return err
 	})
 	if err != nil {

@@ -138,7 +138,7 @@ func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
 	case raise && r.DryRun:
 		r.Say("the restore would first raise the versions of this cluster")
 	case raise:
-		if err := r.raise(ctx, r.m.highestVersion()); err != nil {
+		if err := RaiseVersions(ctx, r.cluster, r.Common, r.m.highestVersion(), r.Timeout); err != nil {
 			return nil, fmt.Errorf("%w\nThe versions are not raised yet. Raising needs an administrator and all nodes: run the command "+
 				"again with those, or give --versions keep (old ETags may match)", err)
 		}

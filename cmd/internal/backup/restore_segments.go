@@ -51,7 +51,7 @@ func (r *restoring) readSegments(ctx context.Context) (err error) {
 			}
 		}
 		last = n
-		r.Progress("reading the stream", n.moment-r.m.Moment.UnixMilli(), r.point.last.moment-r.m.Moment.UnixMilli())
+		r.Progress("reading the continuous backup", n.moment-r.m.Moment.UnixMilli(), r.point.last.moment-r.m.Moment.UnixMilli())
 		return nil
 	}
 	if err := reading.run(ctx); err != nil {

@@ -53,14 +53,15 @@ func (r *restoring) mustRaise(ctx context.Context, m *manifest) (bool, error) {
 	return true, err
 }
 
-// raise raises the versions of all partitions, and waits until their copies are in sync again.
-func (r *restoring) raise(ctx context.Context, highest uint64) error {
-	occupied, err := r.cluster.HasKeys(ctx, nil)
+// RaiseVersions raises the versions of all partitions above highest, and waits until their copies are in sync again. It fails if
+// they make no progress within timeout.
+func RaiseVersions(ctx context.Context, c Cluster, o Common, highest uint64, timeout time.Duration) error {
+	occupied, err := c.HasKeys(ctx, nil)
 	if err != nil {
 		return err
 	}
 	for best, moved := -1, time.Now(); ; {
-		at, err := r.cluster.Positions(ctx, false)
+		at, err := c.Positions(ctx, false)
 		if err != nil {
 			return err
 		}
@@ -71,20 +72,20 @@ func (r *restoring) raise(ctx context.Context, highest uint64) error {
 			}
 		}
 		done := max(total-len(low)-joining, 0)
-		r.Progress("raising versions", int64(done), int64(total))
+		o.Progress("raising versions", int64(done), int64(total))
 		switch {
 		case done == total:
 			return nil
 		case done > best:
 			best, moved = done, time.Now()
-		case time.Since(moved) > r.Timeout:
-			return fmt.Errorf("copies of %d partitions have not caught up for %s (--timeout allows more): see kring status", joining, r.Timeout)
+		case time.Since(moved) > timeout:
+			return fmt.Errorf("copies of %d partitions have not caught up for %s (--timeout allows more): see kring status", joining, timeout)
 		}
 		if joining == 0 {
 			if occupied {
 				low = low[:min(len(low), (total+raisePart-1)/raisePart)]
 			}
-			if err := r.cluster.RaiseVersions(ctx, &kringv1.RaiseVersionsRequest{ClusterId: r.id, Above: highest, Partitions: low}); err != nil {
+			if err := c.RaiseVersions(ctx, &kringv1.RaiseVersionsRequest{ClusterId: at.GetClusterId(), Above: highest, Partitions: low}); err != nil {
 				return err
 			}
 		}

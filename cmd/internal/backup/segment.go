@@ -61,7 +61,9 @@ func parseSegmentName(folder, file string) (segmentName, bool) {
 // segmentHeader is not encrypted, so that a continuous backup can resume without a secret key.
 type segmentHeader struct {
 	Name      string              `json:"name"`
-	Positions map[uint32]position `json:"positions"` // after this segment, of the partitions that have changed
+	Positions map[uint32]position `json:"positions"`           // after this segment, of the partitions that have changed
+	Tokens    *[]byte             `json:"tokens,omitempty"`    // an AccessList, stored like a page; nil: no change
+	ReadOnly  bool                `json:"read_only,omitempty"` // at its cut, the cluster was read-only, and all writes had ended
 }
 
 // segment is a file that was read.

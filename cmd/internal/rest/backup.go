@@ -182,12 +182,19 @@ func (b *Backups) get(ctx context.Context, path string, out any) error {
 }
 
 func (b *Backups) post(ctx context.Context, path string, req, resp proto.Message) error {
+	return postWith(ctx, b.retry, path, req, resp)
+}
+
+// attempt is one try of a call, at one gateway.
+type attempt = func(context.Context, *Client) error
+
+func postWith(ctx context.Context, run func(context.Context, attempt) error, path string, req, resp proto.Message) error {
 	body, err := wire.Marshal(req)
 	if err != nil {
 		return err
 	}
 	var answer bytes.Buffer
-	err = b.retry(ctx, func(ctx context.Context, c *Client) error {
+	err = run(ctx, func(ctx context.Context, c *Client) error {
 		r, err := c.Do(ctx, Request{Method: http.MethodPost, Path: path, Body: body, Header: http.Header{"Content-Type": {api.ProtobufType}}})
 		if err != nil {
 			return err

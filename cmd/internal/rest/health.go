@@ -16,7 +16,7 @@ const staleHeartbeat = time.Second
 
 const stateDown = "down"
 
-// Health checks the cluster once. ok is true if every partition serves requests, all copies are in sync or standing by on
+// Health checks the cluster once. ok is true if every partition serves requests, all copies are in sync or sidelined on
 // live nodes, and the coordinators have a leader. Otherwise missing says what is wrong.
 func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error) {
 	cluster, err := c.Cluster(ctx)
@@ -37,7 +37,7 @@ func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error
 	return missing == "", missing, nil
 }
 
-// onlySidelined reports whether sidelined nodes alone make the cluster degraded. Their standbys are copies, so any other node may stop.
+// onlySidelined reports whether sidelined nodes alone make the cluster degraded. Their copies count, so any other node may stop.
 func onlySidelined(c *api.Cluster) bool {
 	return c.Health == api.HealthDegraded && len(c.Problems) == 0 && c.Coordinators != nil && c.Coordinators.Up == c.Coordinators.Total &&
 		!slices.ContainsFunc(c.Concerns, func(one api.Concern) bool { return one.Degrades && one.Kind != string(concern.Sidelined) }) &&

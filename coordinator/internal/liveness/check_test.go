@@ -96,7 +96,7 @@ func (w *world) checkRest() {
 	}
 }
 
-// onlySlowNodesAreFree reports whether p has a standby that lags, and only slow nodes could replace it. They may lag too.
+// onlySlowNodesAreFree reports whether p has a sidelined copy that lags, and only slow nodes could replace it. They may lag too.
 func (w *world) onlySlowNodesAreFree(p *ring.Partition) bool {
 	held := slices.Concat(p.InSync, p.Joining)
 	return slices.ContainsFunc(w.nodes, func(n *node) bool { return n.runs && n.lags && p.IsJoining(n.replica()) }) &&

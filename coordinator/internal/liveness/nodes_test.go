@@ -34,7 +34,7 @@ type node struct {
 
 	runs, stopped         bool // stopped: cleanly
 	slow, skewed, damaged bool
-	lags                  bool  // it is too slow to follow as a standby
+	lags                  bool  // it is too slow to follow as a sidelined copy
 	disk                  int64 // bytes that other programs leave
 	wavers                int64 // bytes that another program takes and returns every 3 s
 	copies                [partitions]diskCopy

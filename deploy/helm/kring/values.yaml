@@ -97,6 +97,16 @@ backup:
   authorities: ""
   resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 1Gi}}
 
+# Makes a new, empty cluster follow the continuous backup of another one; see docs/standby.md. Switch it off after the promotion.
+standby:
+  enabled: false
+  target: "" # s3://BUCKET/PREFIX of the source
+  args: [] # see kring restore --help
+  secretName: "" # as for backup
+  authorities: "" # likewise
+  keySecretName: "" # Secret whose key backup.key decrypts the backup
+  resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 1Gi}}
+
 # Both resources need the Prometheus Operator.
 monitoring:
   serviceMonitor: {enabled: false, interval: 15s}

@@ -40,7 +40,9 @@ func (s Store) Elements(ctx context.Context, key []byte, from, limit int) (api.E
 			return api.Elements{}, err
 		}
 		if v.Version == before {
-			return api.Elements{}, damaged(key, failed)
+			if err := s.damaged(key, failed); !awaitRest(ctx, err) {
+				return api.Elements{}, err
+			}
 		}
 		p := elementPage{Elements: api.Elements{Type: "string", Version: v.Version, Elements: []api.Element{}}, from: from, limit: limit}
 		if !v.Attributes.Expires.IsZero() {
@@ -52,7 +54,7 @@ func (s Store) Elements(ctx context.Context, key []byte, from, limit int) (api.E
 		}
 		p.Type, before = typeOf(&v), v.Version
 		failed = tree.Try(func() { p.readTree(tree.Open(string(key), string(v.Value), reader{ctx, s}, tree.PageBytes)) })
-		if !mismatched(failed) {
+		if !tree.Mismatched(failed) {
 			return p.Elements, failed
 		}
 	}

@@ -59,7 +59,7 @@ func (s Store) flattenOnce(ctx context.Context, key []byte, v *client.Value) err
 	err = tree.Try(func() { flat = flatForm(tree.Open(string(key), string(v.Value), pages, tree.PageBytes), kind, most) })
 	switch {
 	case err != nil:
-		return damaged(key, err)
+		return s.damaged(key, err)
 	case len(flat) > most:
 		return tooLarge
 	}

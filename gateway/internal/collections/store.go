@@ -9,8 +9,10 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -129,11 +131,11 @@ func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Co
 		if ok {
 			complete, err = c.Pass(string(key), head)
 		}
-		if complete || err != nil {
-			return head, damaged(key, err)
+		if err = s.damaged(key, err); complete || err != nil && !awaitRest(ctx, err) {
+			return head, err
 		}
 		before := v.Version
-		if level, _ := s.core.Client.Level(); level >= ring.FrozenLevel && try+1 >= passesBeforeFreeze {
+		if level, _ := s.core.Client.Level(); level >= ring.FrozenLevel && !s.core.Client.Fence().Standby() && try+1 >= passesBeforeFreeze {
 			*v, c.Read, err = s.freeze(ctx, key, name)
 			frozen++
 		} else {
@@ -143,19 +145,27 @@ func (s Store) copy(ctx context.Context, key []byte, v *client.Value, c *tree.Co
 			return head, err
 		}
 		if unchanged := v.Version == before; unchanged && (frozen == 0 || frozen >= maxFreezes) {
-			return head, damaged(key, tree.ErrChanged)
+			if err := s.damaged(key, tree.ErrChanged); !awaitRest(ctx, err) {
+				return head, err
+			}
 		}
 	}
 	return tree.Head{}, errChanging
 }
 
-// mismatched reports whether err says that a head and its pages do not form a tree.
-func mismatched(err error) bool {
-	return errors.Is(err, tree.ErrChanged) || errors.Is(err, tree.ErrInvalid) || errors.Is(err, tree.ErrForeign)
+// errApplying says that a standby has applied only a part of a change.
+var errApplying = kverr.Retry(kverr.Unavailable, time.Second, "this standby is applying a change of the Redis collection: try again")
+
+// awaitRest reports whether err is errApplying, and then waits a moment for the next try.
+func awaitRest(ctx context.Context, err error) bool {
+	return errors.Is(err, errApplying) && backoff.Pause(ctx, 10*time.Millisecond)
 }
 
-func damaged(key []byte, err error) error {
-	if mismatched(err) {
+func (s Store) damaged(key []byte, err error) error {
+	switch {
+	case tree.Mismatched(err) && s.core.Client.Fence().Standby():
+		return errApplying
+	case tree.Mismatched(err):
 		return kverr.New(kverr.BadRequest, fmt.Sprintf("the Redis collection %.100q cannot be read (%v): restore it from a backup, or delete it", key, err))
 	}
 	return err

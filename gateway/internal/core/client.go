@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -85,6 +86,14 @@ func (c *Client) Level() (level uint32, known bool) {
 		return 0, false
 	}
 	return table.Settings.Level, true
+}
+
+// Fence returns the fence of the gateway's partition map. It is only a hint: the nodes decide about each write.
+func (c *Client) Fence() ring.Fence {
+	if table := c.Table(); table != nil {
+		return table.Settings.Fence
+	}
+	return ring.Fence{}
 }
 
 const noAnswer = "no coordinator has answered yet"

@@ -21,6 +21,9 @@ const blockingPatience = 10 * time.Second
 // retryPause separates the tries of such a command.
 const retryPause = 50 * time.Millisecond
 
+// fenceEvery is how often a waiter looks whether the cluster has become read-only.
+const fenceEvery = 2 * time.Second
+
 // blocked is what an attempt needs to run the command of a waiter.
 type blocked struct {
 	*command.Wait
@@ -105,23 +108,13 @@ func (c *conn) await(s *step, wait *command.Wait, seen uint64) waiters.Outcome {
 	left, stopListening := c.listen()
 	defer stopListening()
 	for ; !c.closing; seen = 0 {
+		if f := c.Client.Fence(); f.Closed() && s.spec.Writes() {
+			return waiters.Outcome{Served: true, Err: kverr.New(kverr.ReadOnly, f.Reason())}
+		}
 		if err := c.waiters.Join(w, seen); err != nil {
 			return waiters.Outcome{Served: true, Err: err}
 		}
-		var o waiters.Outcome
-		over := true
-		select {
-		case o = <-w.Done():
-			over = false
-		case <-timeout:
-		case <-left:
-			c.closing = true
-		case <-c.stopped:
-			c.closing = true
-		}
-		if over {
-			o = c.waiters.Leave(w)
-		}
+		o, over := c.awaitOutcome(w, s.spec.Writes(), timeout, left)
 		_, late := errors.AsType[*lateCommit](o.Err)
 		o.Err = awaitCommit(o.Err)
 		if o.Served && (!late || o.Err == nil || uncertain(o.Err)) {
@@ -132,6 +125,30 @@ func (c *conn) await(s *step, wait *command.Wait, seen uint64) waiters.Outcome {
 		}
 	}
 	return waiters.Outcome{Result: command.Result{Answer: resp.NullArray}}
+}
+
+// awaitOutcome waits until an attempt has tried to serve a waiter. over says that its time has ended, or its connection. If the cluster
+// becomes read-only, a waiter that would write leaves too. Its client could otherwise wait at the old cluster forever.
+func (c *conn) awaitOutcome(w *waiter, writes bool, timeout <-chan time.Time, left <-chan struct{}) (o waiters.Outcome, over bool) {
+	look := time.NewTicker(fenceEvery)
+	defer look.Stop()
+	for {
+		select {
+		case o = <-w.Done():
+			return o, false
+		case <-look.C:
+			if writes && c.Client.Fence().Closed() {
+				return c.waiters.Leave(w), false
+			}
+			continue
+		case <-timeout:
+		case <-left:
+			c.closing = true
+		case <-c.stopped:
+			c.closing = true
+		}
+		return c.waiters.Leave(w), true
+	}
 }
 
 // listen returns a channel that is closed when the client leaves. The connection must not read until stop has returned.

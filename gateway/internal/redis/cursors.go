@@ -43,13 +43,13 @@ func (c *cursors) store(ctx context.Context, next []byte, rights *access.Holder)
 	key := cursorKey(cursor)
 	for _, old := range c.recent.push(rights.Name(), key, string(next)) {
 		if rights.ReadOnly() {
-			if _, err := c.server.Client.Delete(ctx, []byte(old)); err != nil {
+			if _, err := c.server.Client.Delete(ctx, []byte(old)); err != nil && !storesNothing(err) {
 				return 0, err
 			}
 		}
 	}
 	_, err := c.server.Client.Put(ctx, []byte(key), next, client.TTL(cursorTTL))
-	if kverr.CodeOf(err) == kverr.DiskFull {
+	if storesNothing(err) {
 		return cursor, nil // this gateway can still continue it
 	}
 	return cursor, err

@@ -58,6 +58,11 @@ func passing(err error) bool {
 	return err != nil && !isLimit(err) && !uncertain(err) && kverr.Retryable(code) && code != kverr.DiskFull
 }
 
+// storesNothing reports whether the cluster refuses to store more for a long time. The gateway then keeps its own keys in memory.
+func storesNothing(err error) bool {
+	return kverr.CodeOf(err) == kverr.DiskFull || kverr.CodeOf(err) == kverr.ReadOnly
+}
+
 // Codes that Redis does not have. Its TRYAGAIN and LOADING would be wrong here: after those, some clients send a whole
 // pipeline again, including the commands that have succeeded.
 const (
@@ -79,6 +84,8 @@ func answerOf(err error) resp.Value {
 		code = "NOPERM"
 	case e.Code == kverr.DiskFull:
 		code = "OOM"
+	case e.Code == kverr.ReadOnly:
+		code = "READONLY"
 	case uncertain(err):
 		code = codeUncertain
 	case kverr.Retryable(e.Code):
@@ -102,7 +109,7 @@ func ofRead(err error) error {
 func codeOf(answer resp.Value) string {
 	switch code, _, _ := strings.Cut(answer.Text, " "); code {
 	case "ERR", "WRONGTYPE", "EXECABORT", "NOSCRIPT", "NOAUTH", "WRONGPASS", "NOPERM", "OOM", "NOGROUP", "BUSYGROUP", "UNBLOCKED",
-		"INVALIDOBJ", codeUnavailable, codeUncertain, codeLimit:
+		"INVALIDOBJ", "READONLY", codeUnavailable, codeUncertain, codeLimit:
 		return code
 	}
 	return "other"

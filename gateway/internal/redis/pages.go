@@ -131,6 +131,9 @@ func (at *attempt) ofTrees(err error, uses []use) error {
 	if limit, ok := errors.AsType[*limitError](err); ok {
 		return command.TooLargeError(limit.message)
 	}
+	if tree.Mismatched(err) && at.Client.Fence().Standby() { // the rest of a change is still to be applied
+		return at.conflict()
+	}
 	if errors.Is(err, tree.ErrInvalid) || errors.Is(err, tree.ErrForeign) {
 		return kverr.Newf(kverr.BadRequest, "%v: delete the key", err)
 	}

@@ -165,7 +165,7 @@ func (s *Server) loadScript(text string, rights *access.Holder) resp.Value {
 	if err != nil {
 		return refusalOfText(err)
 	}
-	if err := s.storeScript(compiled, rights); err != nil && kverr.CodeOf(err) != kverr.DiskFull {
+	if err := s.storeScript(compiled, rights); err != nil && !storesNothing(err) {
 		return answerOf(ofRead(err))
 	}
 	return resp.Bulk(compiled.SHA)

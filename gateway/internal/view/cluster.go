@@ -167,6 +167,8 @@ func Cluster(c *kringv1.GetClusterResponse) api.Cluster {
 		},
 		Level:        Level(c.GetLevel()),
 		Backups:      viewBackups(c.GetBackups()),
+		ReadOnly:     c.GetSettings().GetFence().GetMode() != kringv1.Fence_MODE_UNSPECIFIED,
+		Standby:      viewStandby(c.GetStandby()),
 		Balance:      viewSpread(c.GetBalance()),
 		Checked:      viewChecked(c.GetNodes()),
 		Coordinators: &api.Count{Total: len(c.GetCoordinators())}, Nodes: api.Count{Total: len(c.GetNodes())},
@@ -216,7 +218,7 @@ func healthOf(v *api.Cluster, notServing, holdersAway int) string {
 func ClusterOfTable(t *ring.Table, unreachable error) api.Cluster {
 	v := api.Cluster{
 		ClusterID: t.Settings.ClusterID, Health: api.HealthUnknown, Formed: t.Formed(), CoordinatorsError: unreachable.Error(),
-		TableVersion: t.Version, Settings: viewSettings(t.Settings), Nodes: api.Count{Total: len(t.Members)},
+		ReadOnly: t.Settings.Fence.Closed(), TableVersion: t.Version, Settings: viewSettings(t.Settings), Nodes: api.Count{Total: len(t.Members)},
 		Partitions: api.PartitionCounts{Total: len(t.Partitions)}, Problems: []api.Problematic{}, NodeProblems: []api.NodeProblem{},
 	}
 	for i := range t.Members {

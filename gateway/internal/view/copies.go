@@ -96,7 +96,7 @@ func roleOf(t *ring.Table, p *ring.Partition, node ring.NodeID) string {
 	}
 	for _, r := range p.Joining {
 		if r.Node == node && t.StandsBy(r) {
-			return "standby"
+			return "standby" // the released name of a sidelined copy
 		}
 		if r.Node == node {
 			return "joining"
@@ -105,7 +105,7 @@ func roleOf(t *ring.Table, p *ring.Partition, node ring.NodeID) string {
 	return "stray"
 }
 
-// equalCopies reports whether there are exactly replicas copies, all of them primary, in sync or standbys, and all equal.
+// equalCopies reports whether there are exactly replicas copies, all of them primary, in sync or sidelined, and all equal.
 func equalCopies(copies []api.Copy, replicas int) bool {
 	if len(copies) != replicas {
 		return false

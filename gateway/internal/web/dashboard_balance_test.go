@@ -3,6 +3,7 @@ package web
 import (
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -11,9 +12,9 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// TestPageShowsSharesGroupsAndStandbys opens a large cluster with groups and heavy partitions. n002 is sidelined, and has a standby
-// of every partition.
-func TestPageShowsSharesGroupsAndStandbys(t *testing.T) {
+// TestPageShowsSharesGroupsAndSidelinedCopies opens a large cluster with groups and heavy partitions. n002 is sidelined,
+// and has a copy of every partition.
+func TestPageShowsSharesGroupsAndSidelinedCopies(t *testing.T) {
 	h, p := start(t, func(c *settings) {
 		big := c.Client.(*twin)
 		bigTwin(big, rand.New(rand.NewPCG(1, 2)))
@@ -44,7 +45,19 @@ func TestPageShowsSharesGroupsAndStandbys(t *testing.T) {
 	require.Contains(t, p.Text(".heavy"), "large: 150 MiB")
 	p.Click("Partition 517")
 	p.UntilText("#answer", "hot: load 700/s")
-	require.Contains(t, p.Text("#answer"), "n002 standby")
+	require.Contains(t, p.Text("#answer"), "n002 sidelined")
 	requireFits(t, p, "balance")
+	require.Empty(t, p.Faults())
+}
+
+func TestPageShowsTheLagOfAStandby(t *testing.T) {
+	h, p := start(t, func(c *settings) {
+		c.Client.(*twin).cluster.Standby = &kringv1.StandbyNote{
+			Progress:          &kringv1.StandbyProgress{Target: "s3://backups/eu", Applied: new(kringv1.SegmentPlace)},
+			CurrentUnixMillis: time.Now().Add(-100 * time.Hour).UnixMilli(),
+		}
+	}), browser.Open(t)
+	p.Go("http://" + h.address)
+	p.UntilText("#status", "standby, 4 days behind")
 	require.Empty(t, p.Faults())
 }

@@ -46,7 +46,7 @@ type Config struct {
 // A check has two parts:
 //
 //  1. It verifies the checksums of all tables, of the log and of the other files.
-//  2. It reads each in-sync copy and each standby in ranges, with all values, and compares each range with another replica
+//  2. It reads each in-sync or sidelined copy in ranges, with all values, and compares each range with another replica
 //     (check_compare.go).
 //
 // The store notes the damage that a check finds, and the repairer repairs it (repair.go). After each part, the check waits

@@ -27,7 +27,7 @@ import (
 //  3. The node advances its hashes through its log to that position, and compares the digests.
 //
 // Each replica compares with the next one in the order of node IDs. So all copies are equal if no node finds a difference.
-// A standby compares with an in-sync replica in the same way. If a node finds a difference, it compares with all replicas, which shows the copy that is wrong.
+// A sidelined copy compares with an in-sync replica in the same way. If a node finds a difference, it compares with all replicas, which shows the copy that is wrong.
 const (
 	rangeKeys  = 8192
 	rangeBytes = 4 << 20
@@ -62,7 +62,7 @@ func (c *Checker) checkPartitions(ctx context.Context) error {
 	}
 }
 
-// copiesFrom returns the partitions from first on in which self is in sync or a standby.
+// copiesFrom returns the partitions from first on in which self is in sync or sidelined.
 func copiesFrom(t *ring.Table, self ring.Replica, first ring.PartitionID) (ids []ring.PartitionID) {
 	for i := int(first); t != nil && i < len(t.Partitions); i++ {
 		if t.HasCopy(&t.Partitions[i], self) {

@@ -276,9 +276,10 @@ func (x *BackupPositionsRequest) GetStream() bool {
 type BackupPositions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	UnixMillis    int64                  `protobuf:"varint,2,opt,name=unix_millis,json=unixMillis,proto3" json:"unix_millis,omitempty"` // by the clock by which keys expire
-	Partitions    []*BackupPosition      `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`                    // from a gateway: all of them, in order
-	HeldMicros    uint64                 `protobuf:"varint,4,opt,name=held_micros,json=heldMicros,proto3" json:"held_micros,omitempty"` // how long writes were held
+	UnixMillis    int64                  `protobuf:"varint,2,opt,name=unix_millis,json=unixMillis,proto3" json:"unix_millis,omitempty"`            // by the clock by which keys expire
+	Partitions    []*BackupPosition      `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`                               // from a gateway: all of them, in order
+	HeldMicros    uint64                 `protobuf:"varint,4,opt,name=held_micros,json=heldMicros,proto3" json:"held_micros,omitempty"`            // how long writes were held
+	ReadOnlyFence uint64                 `protobuf:"varint,5,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // from a gateway: the number of the fence, if the cluster was read-only before the call; 0: it was not
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -337,6 +338,13 @@ func (x *BackupPositions) GetPartitions() []*BackupPosition {
 func (x *BackupPositions) GetHeldMicros() uint64 {
 	if x != nil {
 		return x.HeldMicros
+	}
+	return 0
+}
+
+func (x *BackupPositions) GetReadOnlyFence() uint64 {
+	if x != nil {
+		return x.ReadOnlyFence
 	}
 	return 0
 }
@@ -1389,6 +1397,7 @@ type StreamNote struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Target          *StreamTarget          `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`                                             // not set: the streams that name no target
 	SavedUnixMillis int64                  `protobuf:"varint,2,opt,name=saved_unix_millis,json=savedUnixMillis,proto3" json:"saved_unix_millis,omitempty"` // the newest moment that it has saved
+	ReadOnlyFence   uint64                 `protobuf:"varint,3,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"`       // the highest BackupPositions.read_only_fence that it has saved
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1433,6 +1442,13 @@ func (x *StreamNote) GetTarget() *StreamTarget {
 func (x *StreamNote) GetSavedUnixMillis() int64 {
 	if x != nil {
 		return x.SavedUnixMillis
+	}
+	return 0
+}
+
+func (x *StreamNote) GetReadOnlyFence() uint64 {
+	if x != nil {
+		return x.ReadOnlyFence
 	}
 	return 0
 }
@@ -1583,7 +1599,8 @@ type NoteBackupRequest struct {
 	// No longer expect the streams with the name of stream_target. Without that, it means the streams that name no target, or all
 	// if there are none such. From cluster level 8 on.
 	ForgetStream  bool          `protobuf:"varint,5,opt,name=forget_stream,json=forgetStream,proto3" json:"forget_stream,omitempty"`
-	StreamTarget  *StreamTarget `protobuf:"bytes,6,opt,name=stream_target,json=streamTarget,proto3" json:"stream_target,omitempty"` // of the stream; ignored below cluster level 9
+	StreamTarget  *StreamTarget `protobuf:"bytes,6,opt,name=stream_target,json=streamTarget,proto3" json:"stream_target,omitempty"`       // of the stream; ignored below cluster level 9
+	ReadOnlyFence uint64        `protobuf:"varint,7,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // as in StreamNote; ignored below cluster level 9
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1658,6 +1675,13 @@ func (x *NoteBackupRequest) GetStreamTarget() *StreamTarget {
 		return x.StreamTarget
 	}
 	return nil
+}
+
+func (x *NoteBackupRequest) GetReadOnlyFence() uint64 {
+	if x != nil {
+		return x.ReadOnlyFence
+	}
+	return 0
 }
 
 // RaiseVersionsRequest skips a partition that has another epoch, or joiners.
@@ -1757,6 +1781,103 @@ func (*RaiseVersionsResponse) Descriptor() ([]byte, []int) {
 	return file_kring_v1_backup_proto_rawDescGZIP(), []int{25}
 }
 
+// ApplyChangesRequest is the body of POST /v1/restore/changes.
+type ApplyChangesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Records       []*BackupRecord        `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"` // values and deletes of different keys
+	Fence         uint64                 `protobuf:"varint,3,opt,name=fence,proto3" json:"fence,omitempty"`    // its number
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplyChangesRequest) Reset() {
+	*x = ApplyChangesRequest{}
+	mi := &file_kring_v1_backup_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyChangesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyChangesRequest) ProtoMessage() {}
+
+func (x *ApplyChangesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyChangesRequest.ProtoReflect.Descriptor instead.
+func (*ApplyChangesRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ApplyChangesRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *ApplyChangesRequest) GetRecords() []*BackupRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *ApplyChangesRequest) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
+}
+
+type ApplyChangesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ApplyChangesResponse) Reset() {
+	*x = ApplyChangesResponse{}
+	mi := &file_kring_v1_backup_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ApplyChangesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ApplyChangesResponse) ProtoMessage() {}
+
+func (x *ApplyChangesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ApplyChangesResponse.ProtoReflect.Descriptor instead.
+func (*ApplyChangesResponse) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{27}
+}
+
 var File_kring_v1_backup_proto protoreflect.FileDescriptor
 
 const file_kring_v1_backup_proto_rawDesc = "" +
@@ -1772,7 +1893,7 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x06stream\x18\x02 \x01(\bR\x06stream\"F\n" +
 	"\x16BackupPositionsRequest\x12\x14\n" +
 	"\x05exact\x18\x01 \x01(\bR\x05exact\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\bR\x06stream\"\xac\x01\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\"\xd4\x01\n" +
 	"\x0fBackupPositions\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1f\n" +
@@ -1782,7 +1903,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"partitions\x18\x03 \x03(\v2\x18.kring.v1.BackupPositionR\n" +
 	"partitions\x12\x1f\n" +
 	"\vheld_micros\x18\x04 \x01(\x04R\n" +
-	"heldMicros\"\x9f\x01\n" +
+	"heldMicros\x12&\n" +
+	"\x0fread_only_fence\x18\x05 \x01(\x04R\rreadOnlyFence\"\x9f\x01\n" +
 	"\x0eBackupPosition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -1872,11 +1994,12 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
 	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12.\n" +
-	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\"h\n" +
+	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\"\x90\x01\n" +
 	"\n" +
 	"StreamNote\x12.\n" +
 	"\x06target\x18\x01 \x01(\v2\x16.kring.v1.StreamTargetR\x06target\x12*\n" +
-	"\x11saved_unix_millis\x18\x02 \x01(\x03R\x0fsavedUnixMillis\"2\n" +
+	"\x11saved_unix_millis\x18\x02 \x01(\x03R\x0fsavedUnixMillis\x12&\n" +
+	"\x0fread_only_fence\x18\x03 \x01(\x04R\rreadOnlyFence\"2\n" +
 	"\fStreamTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\xd2\x01\n" +
@@ -1888,14 +2011,15 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x01(\rR\n" +
 	"partitions\x12*\n" +
-	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\"\x9a\x02\n" +
+	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\"\xc2\x02\n" +
 	"\x11NoteBackupRequest\x12,\n" +
 	"\x12backup_unix_millis\x18\x01 \x01(\x03R\x10backupUnixMillis\x12/\n" +
 	"\arestore\x18\x02 \x01(\v2\x15.kring.v1.RestoreNoteR\arestore\x12\x16\n" +
 	"\x06forget\x18\x03 \x01(\bR\x06forget\x12,\n" +
 	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12#\n" +
 	"\rforget_stream\x18\x05 \x01(\bR\fforgetStream\x12;\n" +
-	"\rstream_target\x18\x06 \x01(\v2\x16.kring.v1.StreamTargetR\fstreamTarget\"\x85\x01\n" +
+	"\rstream_target\x18\x06 \x01(\v2\x16.kring.v1.StreamTargetR\fstreamTarget\x12&\n" +
+	"\x0fread_only_fence\x18\a \x01(\x04R\rreadOnlyFence\"\x85\x01\n" +
 	"\x14RaiseVersionsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -1903,7 +2027,13 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x03 \x03(\v2\x18.kring.v1.BackupPositionR\n" +
 	"partitions\"\x17\n" +
-	"\x15RaiseVersionsResponse2\xef\x02\n" +
+	"\x15RaiseVersionsResponse\"|\n" +
+	"\x13ApplyChangesRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +
+	"\arecords\x18\x02 \x03(\v2\x16.kring.v1.BackupRecordR\arecords\x12\x14\n" +
+	"\x05fence\x18\x03 \x01(\x04R\x05fence\"\x16\n" +
+	"\x14ApplyChangesResponse2\xef\x02\n" +
 	"\rBackupService\x12G\n" +
 	"\n" +
 	"HoldWrites\x12\x1b.kring.v1.HoldWritesRequest\x1a\x1c.kring.v1.HoldWritesResponse\x12H\n" +
@@ -1929,7 +2059,7 @@ func file_kring_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_kring_v1_backup_proto_goTypes = []any{
 	(BackupRecord_Kind)(0),         // 0: kring.v1.BackupRecord.Kind
 	(*HoldWritesRequest)(nil),      // 1: kring.v1.HoldWritesRequest
@@ -1958,7 +2088,9 @@ var file_kring_v1_backup_proto_goTypes = []any{
 	(*NoteBackupRequest)(nil),      // 24: kring.v1.NoteBackupRequest
 	(*RaiseVersionsRequest)(nil),   // 25: kring.v1.RaiseVersionsRequest
 	(*RaiseVersionsResponse)(nil),  // 26: kring.v1.RaiseVersionsResponse
-	(*Attributes)(nil),             // 27: kring.v1.Attributes
+	(*ApplyChangesRequest)(nil),    // 27: kring.v1.ApplyChangesRequest
+	(*ApplyChangesResponse)(nil),   // 28: kring.v1.ApplyChangesResponse
+	(*Attributes)(nil),             // 29: kring.v1.Attributes
 }
 var file_kring_v1_backup_proto_depIdxs = []int32{
 	6,  // 0: kring.v1.BackupPositions.partitions:type_name -> kring.v1.BackupPosition
@@ -1968,7 +2100,7 @@ var file_kring_v1_backup_proto_depIdxs = []int32{
 	11, // 4: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
 	13, // 5: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
 	15, // 6: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
-	27, // 7: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
+	29, // 7: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
 	0,  // 8: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
 	15, // 9: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
 	23, // 10: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
@@ -1977,25 +2109,26 @@ var file_kring_v1_backup_proto_depIdxs = []int32{
 	23, // 13: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
 	22, // 14: kring.v1.NoteBackupRequest.stream_target:type_name -> kring.v1.StreamTarget
 	6,  // 15: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
-	1,  // 16: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
-	3,  // 17: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
-	8,  // 18: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
-	10, // 19: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
-	16, // 20: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
-	24, // 21: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
-	25, // 22: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
-	2,  // 23: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
-	5,  // 24: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
-	9,  // 25: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
-	12, // 26: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
-	17, // 27: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
-	20, // 28: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
-	26, // 29: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
-	23, // [23:30] is the sub-list for method output_type
-	16, // [16:23] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	15, // 16: kring.v1.ApplyChangesRequest.records:type_name -> kring.v1.BackupRecord
+	1,  // 17: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
+	3,  // 18: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
+	8,  // 19: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
+	10, // 20: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
+	16, // 21: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
+	24, // 22: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
+	25, // 23: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
+	2,  // 24: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
+	5,  // 25: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
+	9,  // 26: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
+	12, // 27: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
+	17, // 28: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
+	20, // 29: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
+	26, // 30: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
+	24, // [24:31] is the sub-list for method output_type
+	17, // [17:24] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_backup_proto_init() }
@@ -2010,7 +2143,7 @@ func file_kring_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_backup_proto_rawDesc), len(file_kring_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   26,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -379,7 +379,7 @@ type Balance_Node struct {
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Load          float64                `protobuf:"fixed64,2,opt,name=load,proto3" json:"load,omitempty"` // of the partitions of which it is the primary
 	LoadShare     float64                `protobuf:"fixed64,3,opt,name=load_share,json=loadShare,proto3" json:"load_share,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"` // of its in-sync copies and standbys
+	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"` // of its in-sync copies and sidelined copies
 	BytesShare    uint64                 `protobuf:"varint,5,opt,name=bytes_share,json=bytesShare,proto3" json:"bytes_share,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -531,7 +531,8 @@ func (x *HeartbeatRequest) GetStandbys() []*Standby {
 	return nil
 }
 
-// Standby names the partitions in which a sidelined joiner follows the log closely. It could enter their in-sync sets at once.
+// Standby names the partitions in which a sidelined copy follows the log closely. It could enter their in-sync sets at once.
+// The name is released, and has nothing to do with a standby cluster.
 type Standby struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -877,7 +878,7 @@ type HeartbeatResponse struct {
 	Access              *AccessList `protobuf:"bytes,50,opt,name=access,proto3" json:"access,omitempty"`                                                         // absent: access_version is current
 	Survey              uint64      `protobuf:"varint,90,opt,name=survey,proto3" json:"survey,omitempty"`                                                        // nodes: measure the copies, and report CopySizes with this number; 0: nothing is requested
 	SurveyIsRoutine     bool        `protobuf:"varint,91,opt,name=survey_is_routine,json=surveyIsRoutine,proto3" json:"survey_is_routine,omitempty"`             // no move depends on it, so the node may report older sizes of small partitions
-	Behind              []string    `protobuf:"bytes,100,rep,name=behind,proto3" json:"behind,omitempty"`                                                        // nodes: IDs of the nodes with a standby that is not known to follow the log closely
+	Behind              []string    `protobuf:"bytes,100,rep,name=behind,proto3" json:"behind,omitempty"`                                                        // nodes: IDs of the nodes with a sidelined copy that is not known to follow the log closely
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -1479,6 +1480,7 @@ type GetClusterResponse struct {
 	Waits                []*Wait                              `protobuf:"bytes,91,rep,name=waits,proto3" json:"waits,omitempty"`                                                           // for every problem other than KIND_UNDER_REPLICATED
 	Sidelining           *Sidelining                          `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                                 // only the nodes that are sidelined now
 	Balance              *Balance                             `protobuf:"bytes,100,opt,name=balance,proto3" json:"balance,omitempty"`                                                      // absent: no leader answers, it has not measured yet, or the cluster level is below 9
+	Standby              *StandbyNote                         `protobuf:"bytes,101,opt,name=standby,proto3" json:"standby,omitempty"`                                                      // without the names of tokens; absent: the cluster is no standby, or no leader answers
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1642,6 +1644,13 @@ func (x *GetClusterResponse) GetSidelining() *Sidelining {
 func (x *GetClusterResponse) GetBalance() *Balance {
 	if x != nil {
 		return x.Balance
+	}
+	return nil
+}
+
+func (x *GetClusterResponse) GetStandby() *StandbyNote {
+	if x != nil {
+		return x.Standby
 	}
 	return nil
 }
@@ -1908,8 +1917,8 @@ type NodeInfo struct {
 	TableVersion           uint64                 `protobuf:"varint,9,opt,name=table_version,json=tableVersion,proto3" json:"table_version,omitempty"`
 	Suspect                bool                   `protobuf:"varint,10,opt,name=suspect,proto3" json:"suspect,omitempty"`                                                // up by the table, but silent for longer than it should be, or unreachable for others: perhaps down
 	Leaving                bool                   `protobuf:"varint,11,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                // stops in good order
-	Joining                uint32                 `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                                                // copies that catch up or stand by, by the table
-	StandingBy             uint32                 `protobuf:"varint,14,opt,name=standing_by,json=standingBy,proto3" json:"standing_by,omitempty"`                        // those of joining that are standbys, and follow the log closely
+	Joining                uint32                 `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                                                // copies that catch up or are sidelined, by the table
+	StandingBy             uint32                 `protobuf:"varint,14,opt,name=standing_by,json=standingBy,proto3" json:"standing_by,omitempty"`                        // those of joining that are sidelined copies, and follow the log closely
 	StartedUnixMillis      int64                  `protobuf:"varint,13,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                     // as in RegisterRequest
 	unknownFields          protoimpl.UnknownFields
@@ -2896,7 +2905,7 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xc5\x01\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xc5\x01\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
@@ -3025,7 +3034,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\ffrom_version\x18\x01 \x01(\x04R\vfromVersion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\"\x13\n" +
-	"\x11GetClusterRequest\"\xac\b\n" +
+	"\x11GetClusterRequest\"\xdd\b\n" +
 	"\x12GetClusterResponse\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12#\n" +
 	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\x12\x16\n" +
@@ -3051,7 +3060,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"sidelining\x183 \x01(\v2\x14.kring.v1.SideliningR\n" +
 	"sidelining\x12+\n" +
-	"\abalance\x18d \x01(\v2\x11.kring.v1.BalanceR\abalance\x1a@\n" +
+	"\abalance\x18d \x01(\v2\x11.kring.v1.BalanceR\abalance\x12/\n" +
+	"\astandby\x18e \x01(\v2\x15.kring.v1.StandbyNoteR\astandby\x1a@\n" +
 	"\x0eMemberIdentity\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x1aQ\n" +
@@ -3236,8 +3246,9 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*Wait)(nil),                              // 48: kring.v1.Wait
 	(*Sidelining)(nil),                        // 49: kring.v1.Sidelining
 	(*Balance)(nil),                           // 50: kring.v1.Balance
-	(ErrorCode)(0),                            // 51: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 52: kring.v1.WatchRingResponse
+	(*StandbyNote)(nil),                       // 51: kring.v1.StandbyNote
+	(ErrorCode)(0),                            // 52: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 53: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	36, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
@@ -3272,47 +3283,48 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	48, // 29: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
 	49, // 30: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
 	50, // 31: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
-	17, // 32: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	36, // 33: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	7,  // 34: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 35: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	45, // 36: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	44, // 37: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	45, // 38: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	44, // 39: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	32, // 40: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	33, // 41: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	34, // 42: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	35, // 43: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	45, // 44: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	45, // 45: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	51, // 46: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	44, // 47: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	45, // 48: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	51, // 49: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 50: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 51: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	12, // 52: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	14, // 53: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	15, // 54: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	24, // 55: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	26, // 56: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	28, // 57: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	18, // 58: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 59: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	8,  // 60: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	13, // 61: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	52, // 62: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	16, // 63: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	25, // 64: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	27, // 65: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	29, // 66: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	19, // 67: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	59, // [59:68] is the sub-list for method output_type
-	50, // [50:59] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	51, // 32: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
+	17, // 33: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	36, // 34: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	7,  // 35: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	1,  // 36: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	45, // 37: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	44, // 38: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	45, // 39: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	44, // 40: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	32, // 41: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	33, // 42: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	34, // 43: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	35, // 44: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	45, // 45: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	45, // 46: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	52, // 47: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	44, // 48: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	45, // 49: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	52, // 50: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 51: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 52: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	12, // 53: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	14, // 54: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	15, // 55: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	24, // 56: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	26, // 57: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	28, // 58: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	18, // 59: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 60: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	8,  // 61: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	13, // 62: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	53, // 63: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	16, // 64: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	25, // 65: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	27, // 66: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	29, // 67: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	19, // 68: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	60, // [60:69] is the sub-list for method output_type
+	51, // [51:60] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3324,6 +3336,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_backup_proto_init()
 	file_kring_v1_balance_proto_init()
 	file_kring_v1_error_proto_init()
+	file_kring_v1_fence_proto_init()
 	file_kring_v1_health_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()

@@ -104,6 +104,8 @@ type CoordinatorCommand struct {
 	//	*CoordinatorCommand_SetPrimaryZones
 	//	*CoordinatorCommand_SetWeights
 	//	*CoordinatorCommand_SetGroups
+	//	*CoordinatorCommand_ChangeFence
+	//	*CoordinatorCommand_NoteStandby
 	Command       isCoordinatorCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -376,6 +378,24 @@ func (x *CoordinatorCommand) GetSetGroups() *SetGroupsCommand {
 	return nil
 }
 
+func (x *CoordinatorCommand) GetChangeFence() *ChangeFenceRequest {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_ChangeFence); ok {
+			return x.ChangeFence
+		}
+	}
+	return nil
+}
+
+func (x *CoordinatorCommand) GetNoteStandby() *NoteStandbyRequest {
+	if x != nil {
+		if x, ok := x.Command.(*CoordinatorCommand_NoteStandby); ok {
+			return x.NoteStandby
+		}
+	}
+	return nil
+}
+
 type isCoordinatorCommand_Command interface {
 	isCoordinatorCommand_Command()
 }
@@ -476,6 +496,14 @@ type CoordinatorCommand_SetGroups struct {
 	SetGroups *SetGroupsCommand `protobuf:"bytes,81,opt,name=set_groups,json=setGroups,proto3,oneof"` // from cluster level 9 on
 }
 
+type CoordinatorCommand_ChangeFence struct {
+	ChangeFence *ChangeFenceRequest `protobuf:"bytes,82,opt,name=change_fence,json=changeFence,proto3,oneof"` // likewise
+}
+
+type CoordinatorCommand_NoteStandby struct {
+	NoteStandby *NoteStandbyRequest `protobuf:"bytes,83,opt,name=note_standby,json=noteStandby,proto3,oneof"` // likewise
+}
+
 func (*CoordinatorCommand_Mint) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_Register) isCoordinatorCommand_Command() {}
@@ -523,6 +551,10 @@ func (*CoordinatorCommand_SetPrimaryZones) isCoordinatorCommand_Command() {}
 func (*CoordinatorCommand_SetWeights) isCoordinatorCommand_Command() {}
 
 func (*CoordinatorCommand_SetGroups) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_ChangeFence) isCoordinatorCommand_Command() {}
+
+func (*CoordinatorCommand_NoteStandby) isCoordinatorCommand_Command() {}
 
 // NoteEventsCommand stores events that change nothing else. It sets their IDs and times.
 type NoteEventsCommand struct {
@@ -1559,6 +1591,7 @@ type CoordinatorSnapshot struct {
 	Backups                  *BackupNotes                              `protobuf:"bytes,60,opt,name=backups,proto3" json:"backups,omitempty"`                                                    // from cluster level 4 on
 	Sidelining               *Sidelining                               `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                              // from cluster level 7 on
 	Weights                  *Weights                                  `protobuf:"bytes,80,opt,name=weights,proto3" json:"weights,omitempty"`                                                    // from cluster level 9 on
+	Standby                  *StandbyNote                              `protobuf:"bytes,81,opt,name=standby,proto3" json:"standby,omitempty"`                                                    // likewise
 	unknownFields            protoimpl.UnknownFields
 	sizeCache                protoimpl.SizeCache
 }
@@ -1715,6 +1748,13 @@ func (x *CoordinatorSnapshot) GetSidelining() *Sidelining {
 func (x *CoordinatorSnapshot) GetWeights() *Weights {
 	if x != nil {
 		return x.Weights
+	}
+	return nil
+}
+
+func (x *CoordinatorSnapshot) GetStandby() *StandbyNote {
+	if x != nil {
+		return x.Standby
 	}
 	return nil
 }
@@ -2147,7 +2187,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xce\r\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/fence.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xd4\x0e\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -2180,7 +2220,9 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\vset_weights\x18P \x01(\v2\x11.kring.v1.WeightsH\x00R\n" +
 	"setWeights\x12;\n" +
 	"\n" +
-	"set_groups\x18Q \x01(\v2\x1a.kring.v1.SetGroupsCommandH\x00R\tsetGroupsB\t\n" +
+	"set_groups\x18Q \x01(\v2\x1a.kring.v1.SetGroupsCommandH\x00R\tsetGroups\x12A\n" +
+	"\fchange_fence\x18R \x01(\v2\x1c.kring.v1.ChangeFenceRequestH\x00R\vchangeFence\x12A\n" +
+	"\fnote_standby\x18S \x01(\v2\x1c.kring.v1.NoteStandbyRequestH\x00R\vnoteStandbyB\t\n" +
 	"\acommand\"<\n" +
 	"\x11NoteEventsCommand\x12'\n" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
@@ -2268,7 +2310,7 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\vstops_older\x18\x02 \x01(\bR\n" +
 	"stopsOlder\"1\n" +
 	"\x14AcceptMissingCommand\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xcc\v\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xfd\v\n" +
 	"\x13CoordinatorSnapshot\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12%\n" +
 	"\x05table\x18\x02 \x01(\v2\x0f.kring.v1.TableR\x05table\x12L\n" +
@@ -2291,7 +2333,8 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
 	"sidelining\x183 \x01(\v2\x14.kring.v1.SideliningR\n" +
 	"sidelining\x12+\n" +
-	"\aweights\x18P \x01(\v2\x11.kring.v1.WeightsR\aweights\x1aQ\n" +
+	"\aweights\x18P \x01(\v2\x11.kring.v1.WeightsR\aweights\x12/\n" +
+	"\astandby\x18Q \x01(\v2\x15.kring.v1.StandbyNoteR\astandby\x1aQ\n" +
 	"\bRestored\x12\x1a\n" +
 	"\brestores\x18\x01 \x01(\rR\brestores\x12)\n" +
 	"\x10accepted_missing\x18\x02 \x03(\tR\x0facceptedMissing\x1a:\n" +
@@ -2358,23 +2401,26 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*SidelineCommand)(nil),                          // 31: kring.v1.SidelineCommand
 	(*SetPrimaryZonesRequest)(nil),                   // 32: kring.v1.SetPrimaryZonesRequest
 	(*Weights)(nil),                                  // 33: kring.v1.Weights
-	(*Event)(nil),                                    // 34: kring.v1.Event
-	(*Settings)(nil),                                 // 35: kring.v1.Settings
-	(*Token)(nil),                                    // 36: kring.v1.Token
-	(*Member)(nil),                                   // 37: kring.v1.Member
-	(*Partition)(nil),                                // 38: kring.v1.Partition
-	(*Replica)(nil),                                  // 39: kring.v1.Replica
-	(*PlannedMove)(nil),                              // 40: kring.v1.PlannedMove
-	(*Operation)(nil),                                // 41: kring.v1.Operation
-	(OperationState)(0),                              // 42: kring.v1.OperationState
-	(*Amount)(nil),                                   // 43: kring.v1.Amount
-	(*Rebalance)(nil),                                // 44: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 45: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 46: kring.v1.Table
-	(*AccessList)(nil),                               // 47: kring.v1.AccessList
-	(*BackupNotes)(nil),                              // 48: kring.v1.BackupNotes
-	(*Sidelining)(nil),                               // 49: kring.v1.Sidelining
-	(MemberState)(0),                                 // 50: kring.v1.MemberState
+	(*ChangeFenceRequest)(nil),                       // 34: kring.v1.ChangeFenceRequest
+	(*NoteStandbyRequest)(nil),                       // 35: kring.v1.NoteStandbyRequest
+	(*Event)(nil),                                    // 36: kring.v1.Event
+	(*Settings)(nil),                                 // 37: kring.v1.Settings
+	(*Token)(nil),                                    // 38: kring.v1.Token
+	(*Member)(nil),                                   // 39: kring.v1.Member
+	(*Partition)(nil),                                // 40: kring.v1.Partition
+	(*Replica)(nil),                                  // 41: kring.v1.Replica
+	(*PlannedMove)(nil),                              // 42: kring.v1.PlannedMove
+	(*Operation)(nil),                                // 43: kring.v1.Operation
+	(OperationState)(0),                              // 44: kring.v1.OperationState
+	(*Amount)(nil),                                   // 45: kring.v1.Amount
+	(*Rebalance)(nil),                                // 46: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 47: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 48: kring.v1.Table
+	(*AccessList)(nil),                               // 49: kring.v1.AccessList
+	(*BackupNotes)(nil),                              // 50: kring.v1.BackupNotes
+	(*Sidelining)(nil),                               // 51: kring.v1.Sidelining
+	(*StandbyNote)(nil),                              // 52: kring.v1.StandbyNote
+	(MemberState)(0),                                 // 53: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2401,49 +2447,52 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	32, // 21: kring.v1.CoordinatorCommand.set_primary_zones:type_name -> kring.v1.SetPrimaryZonesRequest
 	33, // 22: kring.v1.CoordinatorCommand.set_weights:type_name -> kring.v1.Weights
 	7,  // 23: kring.v1.CoordinatorCommand.set_groups:type_name -> kring.v1.SetGroupsCommand
-	34, // 24: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
-	35, // 25: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
-	36, // 26: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	37, // 27: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	38, // 28: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	37, // 29: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
-	38, // 30: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	39, // 31: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	40, // 32: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
-	8,  // 33: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	21, // 34: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	22, // 35: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	41, // 36: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	42, // 37: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	43, // 38: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
-	44, // 39: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	43, // 40: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
-	0,  // 41: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	35, // 42: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	37, // 43: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	38, // 44: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	45, // 45: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	46, // 46: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	27, // 47: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	26, // 48: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	41, // 49: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	25, // 50: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	44, // 51: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	45, // 52: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	34, // 53: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	24, // 54: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	23, // 55: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	47, // 56: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	48, // 57: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	49, // 58: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	33, // 59: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
-	39, // 60: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	50, // 61: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	34, // 24: kring.v1.CoordinatorCommand.change_fence:type_name -> kring.v1.ChangeFenceRequest
+	35, // 25: kring.v1.CoordinatorCommand.note_standby:type_name -> kring.v1.NoteStandbyRequest
+	36, // 26: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
+	37, // 27: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
+	38, // 28: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
+	39, // 29: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	40, // 30: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	39, // 31: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
+	40, // 32: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	41, // 33: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	42, // 34: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
+	8,  // 35: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	21, // 36: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	22, // 37: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	43, // 38: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	44, // 39: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	45, // 40: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
+	46, // 41: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	45, // 42: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
+	0,  // 43: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	37, // 44: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	39, // 45: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	40, // 46: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	47, // 47: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	48, // 48: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	27, // 49: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	26, // 50: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	43, // 51: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	25, // 52: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	46, // 53: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	47, // 54: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	36, // 55: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	24, // 56: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	23, // 57: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	49, // 58: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	50, // 59: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	51, // 60: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	33, // 61: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
+	52, // 62: kring.v1.CoordinatorSnapshot.standby:type_name -> kring.v1.StandbyNote
+	41, // 63: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	53, // 64: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	65, // [65:65] is the sub-list for method output_type
+	65, // [65:65] is the sub-list for method input_type
+	65, // [65:65] is the sub-list for extension type_name
+	65, // [65:65] is the sub-list for extension extendee
+	0,  // [0:65] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2454,6 +2503,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 	file_kring_v1_access_proto_init()
 	file_kring_v1_backup_proto_init()
 	file_kring_v1_balance_proto_init()
+	file_kring_v1_fence_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
@@ -2482,6 +2532,8 @@ func file_kring_v1_coordinator_state_proto_init() {
 		(*CoordinatorCommand_SetPrimaryZones)(nil),
 		(*CoordinatorCommand_SetWeights)(nil),
 		(*CoordinatorCommand_SetGroups)(nil),
+		(*CoordinatorCommand_ChangeFence)(nil),
+		(*CoordinatorCommand_NoteStandby)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

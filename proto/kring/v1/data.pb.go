@@ -210,7 +210,8 @@ type Request struct {
 	ReserveExtraMillis uint32 `protobuf:"varint,81,opt,name=reserve_extra_millis,json=reserveExtraMillis,proto3" json:"reserve_extra_millis,omitempty"`
 	// A transaction of gets within one partition returns Response.State.guard. If it reserves, it may ask for 10 s instead. Any
 	// other transaction may have 100,000 parts. From cluster level 8 on.
-	Guarded       bool `protobuf:"varint,100,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	Guarded       bool   `protobuf:"varint,100,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	Fence         uint64 `protobuf:"varint,101,opt,name=fence,proto3" json:"fence,omitempty"` // a write into a standby: the number of its fence; 0: the write of a client. From cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -404,6 +405,13 @@ func (x *Request) GetGuarded() bool {
 		return x.Guarded
 	}
 	return false
+}
+
+func (x *Request) GetFence() uint64 {
+	if x != nil {
+		return x.Fence
+	}
+	return 0
 }
 
 // Attributes are stored with a value and returned with it.
@@ -1916,7 +1924,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\x97\b\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xad\b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -1946,7 +1954,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"read_limit\x18P \x01(\rR\treadLimit\x120\n" +
 	"\x14reserve_extra_millis\x18Q \x01(\rR\x12reserveExtraMillis\x12\x18\n" +
-	"\aguarded\x18d \x01(\bR\aguarded\x1a\xfa\x01\n" +
+	"\aguarded\x18d \x01(\bR\aguarded\x12\x14\n" +
+	"\x05fence\x18e \x01(\x04R\x05fence\x1a\xfa\x01\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +

@@ -54,6 +54,7 @@ const (
 	ErrorCode_ERROR_CODE_UNAUTHENTICATED      ErrorCode = 25 // no token, or one that is not valid
 	ErrorCode_ERROR_CODE_FORBIDDEN            ErrorCode = 26 // the token or the certificate does not allow it
 	ErrorCode_ERROR_CODE_RATE_LIMITED         ErrorCode = 27 // the token has sent too many requests; retry after
+	ErrorCode_ERROR_CODE_READ_ONLY            ErrorCode = 28 // the cluster is read-only, or a standby: nothing was logged
 )
 
 // Enum value maps for ErrorCode.
@@ -87,6 +88,7 @@ var (
 		25: "ERROR_CODE_UNAUTHENTICATED",
 		26: "ERROR_CODE_FORBIDDEN",
 		27: "ERROR_CODE_RATE_LIMITED",
+		28: "ERROR_CODE_READ_ONLY",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":          0,
@@ -117,6 +119,7 @@ var (
 		"ERROR_CODE_UNAUTHENTICATED":      25,
 		"ERROR_CODE_FORBIDDEN":            26,
 		"ERROR_CODE_RATE_LIMITED":         27,
+		"ERROR_CODE_READ_ONLY":            28,
 	}
 )
 
@@ -216,7 +219,7 @@ const file_kring_v1_error_proto_rawDesc = "" +
 	"\vErrorDetail\x12'\n" +
 	"\x04code\x18\x01 \x01(\x0e2\x13.kring.v1.ErrorCodeR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12,\n" +
-	"\x12retry_after_millis\x18\x03 \x01(\rR\x10retryAfterMillis*\xa8\x06\n" +
+	"\x12retry_after_millis\x18\x03 \x01(\rR\x10retryAfterMillis*\xc2\x06\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ERROR_CODE_INTERNAL\x10\x01\x12\x1a\n" +
@@ -246,7 +249,8 @@ const file_kring_v1_error_proto_rawDesc = "" +
 	"\x18ERROR_CODE_UPGRADE_FIRST\x10\x18\x12\x1e\n" +
 	"\x1aERROR_CODE_UNAUTHENTICATED\x10\x19\x12\x18\n" +
 	"\x14ERROR_CODE_FORBIDDEN\x10\x1a\x12\x1b\n" +
-	"\x17ERROR_CODE_RATE_LIMITED\x10\x1bB1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
+	"\x17ERROR_CODE_RATE_LIMITED\x10\x1b\x12\x18\n" +
+	"\x14ERROR_CODE_READ_ONLY\x10\x1cB1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
 var (
 	file_kring_v1_error_proto_rawDescOnce sync.Once

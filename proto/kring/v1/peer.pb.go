@@ -32,6 +32,7 @@ type PeerFrame struct {
 	Decided       []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"`                                // the sender has asked for these, and the receiver leads them
 	Messages      []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"`                              // from cluster level 6 on
 	DiskPressure  uint32                 `protobuf:"varint,9,opt,name=disk_pressure,json=diskPressure,proto3" json:"disk_pressure,omitempty"` // of the sender's disk. 1: full; 2: half of its reserve is used too
+	ClosedFence   uint64                 `protobuf:"varint,12,opt,name=closed_fence,json=closedFence,proto3" json:"closed_fence,omitempty"`   // the number of the sender's fence, unless that is open. From cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -125,6 +126,13 @@ func (x *PeerFrame) GetMessages() []*TransactionMessage {
 func (x *PeerFrame) GetDiskPressure() uint32 {
 	if x != nil {
 		return x.DiskPressure
+	}
+	return 0
+}
+
+func (x *PeerFrame) GetClosedFence() uint64 {
+	if x != nil {
+		return x.ClosedFence
 	}
 	return 0
 }
@@ -1069,7 +1077,7 @@ var File_kring_v1_peer_proto protoreflect.FileDescriptor
 
 const file_kring_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\x86\x03\n" +
+	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\xa9\x03\n" +
 	"\tPeerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.kring.v1.HelloR\x05hello\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12*\n" +
@@ -1080,7 +1088,8 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"beacon_ack\x18\x06 \x01(\v2\x13.kring.v1.BeaconAckR\tbeaconAck\x12-\n" +
 	"\adecided\x18\a \x03(\v2\x13.kring.v1.PartitionR\adecided\x128\n" +
 	"\bmessages\x18\b \x03(\v2\x1c.kring.v1.TransactionMessageR\bmessages\x12#\n" +
-	"\rdisk_pressure\x18\t \x01(\rR\fdiskPressure\"\xb0\x03\n" +
+	"\rdisk_pressure\x18\t \x01(\rR\fdiskPressure\x12!\n" +
+	"\fclosed_fence\x18\f \x01(\x04R\vclosedFence\"\xb0\x03\n" +
 	"\x12TransactionMessage\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\rR\x04from\x12\x0e\n" +

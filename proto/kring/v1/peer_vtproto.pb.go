@@ -51,6 +51,11 @@ func (m *PeerFrame) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ClosedFence != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ClosedFence))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.DiskPressure != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.DiskPressure))
 		i--
@@ -1031,6 +1036,9 @@ func (m *PeerFrame) SizeVT() (n int) {
 	if m.DiskPressure != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.DiskPressure))
 	}
+	if m.ClosedFence != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ClosedFence))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1692,6 +1700,25 @@ func (m *PeerFrame) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.DiskPressure |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClosedFence", wireType)
+			}
+			m.ClosedFence = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ClosedFence |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -4292,6 +4319,25 @@ func (m *PeerFrame) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.DiskPressure |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClosedFence", wireType)
+			}
+			m.ClosedFence = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ClosedFence |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -73,6 +73,61 @@ func (MemberState) EnumDescriptor() ([]byte, []int) {
 	return file_kring_v1_ring_proto_rawDescGZIP(), []int{0}
 }
 
+type Fence_Mode int32
+
+const (
+	Fence_MODE_UNSPECIFIED Fence_Mode = 0 // open
+	Fence_MODE_CLOSING     Fence_Mode = 1
+	Fence_MODE_READ_ONLY   Fence_Mode = 2
+	Fence_MODE_STANDBY     Fence_Mode = 3
+	Fence_MODE_PROMOTING   Fence_Mode = 4
+)
+
+// Enum value maps for Fence_Mode.
+var (
+	Fence_Mode_name = map[int32]string{
+		0: "MODE_UNSPECIFIED",
+		1: "MODE_CLOSING",
+		2: "MODE_READ_ONLY",
+		3: "MODE_STANDBY",
+		4: "MODE_PROMOTING",
+	}
+	Fence_Mode_value = map[string]int32{
+		"MODE_UNSPECIFIED": 0,
+		"MODE_CLOSING":     1,
+		"MODE_READ_ONLY":   2,
+		"MODE_STANDBY":     3,
+		"MODE_PROMOTING":   4,
+	}
+)
+
+func (x Fence_Mode) Enum() *Fence_Mode {
+	p := new(Fence_Mode)
+	*p = x
+	return p
+}
+
+func (x Fence_Mode) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Fence_Mode) Descriptor() protoreflect.EnumDescriptor {
+	return file_kring_v1_ring_proto_enumTypes[1].Descriptor()
+}
+
+func (Fence_Mode) Type() protoreflect.EnumType {
+	return &file_kring_v1_ring_proto_enumTypes[1]
+}
+
+func (x Fence_Mode) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Fence_Mode.Descriptor instead.
+func (Fence_Mode) EnumDescriptor() ([]byte, []int) {
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{4, 0}
+}
+
 // Replica identifies one copy: the node, and the data directory that the node had when it received the copy. An empty
 // disk under a known name is a new replica.
 type Replica struct {
@@ -368,7 +423,7 @@ func (x *Member) GetGroup() uint32 {
 }
 
 // Settings are fixed when the cluster forms. Only replicas and min_in_sync (through an operation), level,
-// default_ttls, primary_zones and group_size can change later.
+// default_ttls, primary_zones, group_size and fence can change later.
 type Settings struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId  string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -381,6 +436,7 @@ type Settings struct {
 	DefaultTtls   []*DefaultTTL `protobuf:"bytes,30,rep,name=default_ttls,json=defaultTtls,proto3" json:"default_ttls,omitempty"`    // sorted by prefix; from cluster level 5 on
 	PrimaryZones  string        `protobuf:"bytes,40,opt,name=primary_zones,json=primaryZones,proto3" json:"primary_zones,omitempty"` // in which primaries should be, the best first, each with a line break; from cluster level 8 on
 	GroupSize     uint32        `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`         // each partition stays within a group of at least so many nodes; 0: no groups; from cluster level 9 on
+	Fence         *Fence        `protobuf:"bytes,71,opt,name=fence,proto3" json:"fence,omitempty"`                                   // absent: it was never closed; from cluster level 9 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -471,6 +527,82 @@ func (x *Settings) GetGroupSize() uint32 {
 	return 0
 }
 
+func (x *Settings) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
+// Fence says who may change keys (package ring: Fence).
+type Fence struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // rises with every change
+	Mode          Fence_Mode             `protobuf:"varint,2,opt,name=mode,proto3,enum=kring.v1.Fence_Mode" json:"mode,omitempty"`
+	Holder        uint64                 `protobuf:"fixed64,3,opt,name=holder,proto3" json:"holder,omitempty"`    // random ID of the process that has set it
+	Promoted      bool                   `protobuf:"varint,4,opt,name=promoted,proto3" json:"promoted,omitempty"` // the cluster was a standby
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Fence) Reset() {
+	*x = Fence{}
+	mi := &file_kring_v1_ring_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Fence) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Fence) ProtoMessage() {}
+
+func (x *Fence) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_ring_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Fence.ProtoReflect.Descriptor instead.
+func (*Fence) Descriptor() ([]byte, []int) {
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Fence) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *Fence) GetMode() Fence_Mode {
+	if x != nil {
+		return x.Mode
+	}
+	return Fence_MODE_UNSPECIFIED
+}
+
+func (x *Fence) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
+func (x *Fence) GetPromoted() bool {
+	if x != nil {
+		return x.Promoted
+	}
+	return false
+}
+
 // DefaultTTL is the time to live of the keys with a prefix, for writes that name none. The longest prefix of a key decides.
 type DefaultTTL struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -482,7 +614,7 @@ type DefaultTTL struct {
 
 func (x *DefaultTTL) Reset() {
 	*x = DefaultTTL{}
-	mi := &file_kring_v1_ring_proto_msgTypes[4]
+	mi := &file_kring_v1_ring_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +626,7 @@ func (x *DefaultTTL) String() string {
 func (*DefaultTTL) ProtoMessage() {}
 
 func (x *DefaultTTL) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_ring_proto_msgTypes[4]
+	mi := &file_kring_v1_ring_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +639,7 @@ func (x *DefaultTTL) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefaultTTL.ProtoReflect.Descriptor instead.
 func (*DefaultTTL) Descriptor() ([]byte, []int) {
-	return file_kring_v1_ring_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *DefaultTTL) GetPrefix() []byte {
@@ -538,7 +670,7 @@ type Table struct {
 
 func (x *Table) Reset() {
 	*x = Table{}
-	mi := &file_kring_v1_ring_proto_msgTypes[5]
+	mi := &file_kring_v1_ring_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +682,7 @@ func (x *Table) String() string {
 func (*Table) ProtoMessage() {}
 
 func (x *Table) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_ring_proto_msgTypes[5]
+	mi := &file_kring_v1_ring_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +695,7 @@ func (x *Table) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Table.ProtoReflect.Descriptor instead.
 func (*Table) Descriptor() ([]byte, []int) {
-	return file_kring_v1_ring_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Table) GetVersion() uint64 {
@@ -608,7 +740,7 @@ type TableChange struct {
 
 func (x *TableChange) Reset() {
 	*x = TableChange{}
-	mi := &file_kring_v1_ring_proto_msgTypes[6]
+	mi := &file_kring_v1_ring_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -620,7 +752,7 @@ func (x *TableChange) String() string {
 func (*TableChange) ProtoMessage() {}
 
 func (x *TableChange) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_ring_proto_msgTypes[6]
+	mi := &file_kring_v1_ring_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -633,7 +765,7 @@ func (x *TableChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableChange.ProtoReflect.Descriptor instead.
 func (*TableChange) Descriptor() ([]byte, []int) {
-	return file_kring_v1_ring_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TableChange) GetFromVersion() uint64 {
@@ -686,7 +818,7 @@ type WatchRingResponse struct {
 
 func (x *WatchRingResponse) Reset() {
 	*x = WatchRingResponse{}
-	mi := &file_kring_v1_ring_proto_msgTypes[7]
+	mi := &file_kring_v1_ring_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +830,7 @@ func (x *WatchRingResponse) String() string {
 func (*WatchRingResponse) ProtoMessage() {}
 
 func (x *WatchRingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_ring_proto_msgTypes[7]
+	mi := &file_kring_v1_ring_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +843,7 @@ func (x *WatchRingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRingResponse.ProtoReflect.Descriptor instead.
 func (*WatchRingResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_ring_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_ring_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WatchRingResponse) GetUpdate() isWatchRingResponse_Update {
@@ -792,7 +924,7 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\tsidelined\x182 \x01(\bR\tsidelined\x12\x12\n" +
 	"\x04full\x183 \x01(\bR\x04full\x12\x1c\n" +
 	"\treluctant\x184 \x01(\bR\treluctant\x12\x14\n" +
-	"\x05group\x18F \x01(\rR\x05group\"\x98\x02\n" +
+	"\x05group\x18F \x01(\rR\x05group\"\xbf\x02\n" +
 	"\bSettings\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1e\n" +
@@ -805,7 +937,19 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\fdefault_ttls\x18\x1e \x03(\v2\x14.kring.v1.DefaultTTLR\vdefaultTtls\x12#\n" +
 	"\rprimary_zones\x18( \x01(\tR\fprimaryZones\x12\x1d\n" +
 	"\n" +
-	"group_size\x18F \x01(\rR\tgroupSize\"<\n" +
+	"group_size\x18F \x01(\rR\tgroupSize\x12%\n" +
+	"\x05fence\x18G \x01(\v2\x0f.kring.v1.FenceR\x05fence\"\xe7\x01\n" +
+	"\x05Fence\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12(\n" +
+	"\x04mode\x18\x02 \x01(\x0e2\x14.kring.v1.Fence.ModeR\x04mode\x12\x16\n" +
+	"\x06holder\x18\x03 \x01(\x06R\x06holder\x12\x1a\n" +
+	"\bpromoted\x18\x04 \x01(\bR\bpromoted\"h\n" +
+	"\x04Mode\x12\x14\n" +
+	"\x10MODE_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fMODE_CLOSING\x10\x01\x12\x12\n" +
+	"\x0eMODE_READ_ONLY\x10\x02\x12\x10\n" +
+	"\fMODE_STANDBY\x10\x03\x12\x12\n" +
+	"\x0eMODE_PROMOTING\x10\x04\"<\n" +
 	"\n" +
 	"DefaultTTL\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x16\n" +
@@ -849,37 +993,41 @@ func file_kring_v1_ring_proto_rawDescGZIP() []byte {
 	return file_kring_v1_ring_proto_rawDescData
 }
 
-var file_kring_v1_ring_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_ring_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_kring_v1_ring_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_kring_v1_ring_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_kring_v1_ring_proto_goTypes = []any{
 	(MemberState)(0),          // 0: kring.v1.MemberState
-	(*Replica)(nil),           // 1: kring.v1.Replica
-	(*Partition)(nil),         // 2: kring.v1.Partition
-	(*Member)(nil),            // 3: kring.v1.Member
-	(*Settings)(nil),          // 4: kring.v1.Settings
-	(*DefaultTTL)(nil),        // 5: kring.v1.DefaultTTL
-	(*Table)(nil),             // 6: kring.v1.Table
-	(*TableChange)(nil),       // 7: kring.v1.TableChange
-	(*WatchRingResponse)(nil), // 8: kring.v1.WatchRingResponse
+	(Fence_Mode)(0),           // 1: kring.v1.Fence.Mode
+	(*Replica)(nil),           // 2: kring.v1.Replica
+	(*Partition)(nil),         // 3: kring.v1.Partition
+	(*Member)(nil),            // 4: kring.v1.Member
+	(*Settings)(nil),          // 5: kring.v1.Settings
+	(*Fence)(nil),             // 6: kring.v1.Fence
+	(*DefaultTTL)(nil),        // 7: kring.v1.DefaultTTL
+	(*Table)(nil),             // 8: kring.v1.Table
+	(*TableChange)(nil),       // 9: kring.v1.TableChange
+	(*WatchRingResponse)(nil), // 10: kring.v1.WatchRingResponse
 }
 var file_kring_v1_ring_proto_depIdxs = []int32{
-	1,  // 0: kring.v1.Partition.primary:type_name -> kring.v1.Replica
-	1,  // 1: kring.v1.Partition.in_sync:type_name -> kring.v1.Replica
-	1,  // 2: kring.v1.Partition.joining:type_name -> kring.v1.Replica
+	2,  // 0: kring.v1.Partition.primary:type_name -> kring.v1.Replica
+	2,  // 1: kring.v1.Partition.in_sync:type_name -> kring.v1.Replica
+	2,  // 2: kring.v1.Partition.joining:type_name -> kring.v1.Replica
 	0,  // 3: kring.v1.Member.state:type_name -> kring.v1.MemberState
-	5,  // 4: kring.v1.Settings.default_ttls:type_name -> kring.v1.DefaultTTL
-	4,  // 5: kring.v1.Table.settings:type_name -> kring.v1.Settings
-	3,  // 6: kring.v1.Table.members:type_name -> kring.v1.Member
-	2,  // 7: kring.v1.Table.partitions:type_name -> kring.v1.Partition
-	3,  // 8: kring.v1.TableChange.members:type_name -> kring.v1.Member
-	2,  // 9: kring.v1.TableChange.partitions:type_name -> kring.v1.Partition
-	6,  // 10: kring.v1.WatchRingResponse.table:type_name -> kring.v1.Table
-	7,  // 11: kring.v1.WatchRingResponse.change:type_name -> kring.v1.TableChange
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	7,  // 4: kring.v1.Settings.default_ttls:type_name -> kring.v1.DefaultTTL
+	6,  // 5: kring.v1.Settings.fence:type_name -> kring.v1.Fence
+	1,  // 6: kring.v1.Fence.mode:type_name -> kring.v1.Fence.Mode
+	5,  // 7: kring.v1.Table.settings:type_name -> kring.v1.Settings
+	4,  // 8: kring.v1.Table.members:type_name -> kring.v1.Member
+	3,  // 9: kring.v1.Table.partitions:type_name -> kring.v1.Partition
+	4,  // 10: kring.v1.TableChange.members:type_name -> kring.v1.Member
+	3,  // 11: kring.v1.TableChange.partitions:type_name -> kring.v1.Partition
+	8,  // 12: kring.v1.WatchRingResponse.table:type_name -> kring.v1.Table
+	9,  // 13: kring.v1.WatchRingResponse.change:type_name -> kring.v1.TableChange
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_ring_proto_init() }
@@ -887,7 +1035,7 @@ func file_kring_v1_ring_proto_init() {
 	if File_kring_v1_ring_proto != nil {
 		return
 	}
-	file_kring_v1_ring_proto_msgTypes[7].OneofWrappers = []any{
+	file_kring_v1_ring_proto_msgTypes[8].OneofWrappers = []any{
 		(*WatchRingResponse_Table)(nil),
 		(*WatchRingResponse_Change)(nil),
 	}
@@ -896,8 +1044,8 @@ func file_kring_v1_ring_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_ring_proto_rawDesc), len(file_kring_v1_ring_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   8,
+			NumEnums:      2,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

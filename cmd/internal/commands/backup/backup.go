@@ -75,7 +75,7 @@ func newKeysBackup() *cobra.Command {
 	flags := cmd.Flags()
 	flags.DurationVar(&f.every, "every", 0, "keep running, and begin a backup when the newest one is this old")
 	flags.BoolVar(&f.continuous, "continuous", false, "keep running, and save the changes of every second; implies --every 1h")
-	flags.BoolVar(&f.abandonContinuous, "abandon-stream", false, "take no backup, and end the warning that the stream into TARGET has stopped")
+	flags.BoolVar(&f.abandonContinuous, "abandon-stream", false, "take no backup, and end the warning that the continuous backup into TARGET has stopped")
 	flags.BoolVar(&f.take.Full, "full", false, "use no file of an earlier backup")
 	flags.BoolVar(&f.take.Plain, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
 	flags.BoolVar(&f.take.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")

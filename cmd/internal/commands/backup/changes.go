@@ -17,7 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-const backupChangesHelp = `Show when keys were written and deleted, from the stream of 'kring backup --continuous'. A row counts the keys that have
+const backupChangesHelp = `Show when keys were written and deleted, from the files of 'kring backup --continuous'. A row counts the keys that have
 changed between two saved moments. To undo its changes, give BEFORE to 'kring restore --at'.
 
 Between two moments, only the last change of a key counts. An expiry counts as a delete. No cluster is needed. With
@@ -96,7 +96,7 @@ func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
 	case err != nil:
 		return err
 	case rows.printed == 0:
-		return exit.With(exit.NotFound, fmt.Errorf("the stream has no such change after %s, and was read up to %s: --since begins earlier",
+		return exit.With(exit.NotFound, fmt.Errorf("the continuous backup has no such change after %s, and was read up to %s: --since begins earlier",
 			backup.Stamp(o.Since), backup.Stamp(reached)))
 	case !rows.json:
 		common.Say("to undo the changes of a row, give its BEFORE to 'kring restore --at'")

@@ -4,8 +4,10 @@ package backup
 
 import "github.com/spf13/cobra"
 
-// Commands returns kring backup and kring restore.
-func Commands() []*cobra.Command { return []*cobra.Command{newKeysBackup(), newKeysRestore()} }
+// Commands returns kring backup, kring restore and kring readonly.
+func Commands() []*cobra.Command {
+	return []*cobra.Command{newKeysBackup(), newKeysRestore(), newReadOnly()}
+}
 
 // CoordinatorCommands returns the subcommands of kring coordinator that save the coordinators' state, and bring it back.
 func CoordinatorCommands() []*cobra.Command {

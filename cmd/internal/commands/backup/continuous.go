@@ -51,7 +51,7 @@ func (f *keysBackupFlags) runContinuous(cmd *cobra.Command, args []string) error
 		}
 		if time.Since(told) >= retryBackupAfter {
 			told = time.Now()
-			fmt.Fprintf(cmd.ErrOrStderr(), "kring: the stream has stopped, and tries again every %s: %v\n", output.Span(continuousPause), err)
+			fmt.Fprintf(cmd.ErrOrStderr(), "kring: the continuous backup has stopped, and tries again every %s: %v\n", output.Span(continuousPause), err)
 		}
 		backoff.Pause(signaled, continuousPause)
 	}

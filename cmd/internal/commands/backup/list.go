@@ -23,7 +23,7 @@ with earlier ones. A backup is complete if all its files are there with their si
 cluster and no secret key is needed.
 
 A second table shows the periods of 'kring backup --continuous'. Any second of a period can be restored. Between two
-periods lies a gap of more than 3 s, in which keys may have changed. While no key changes, a running stream extends its
+periods lies a gap of more than 3 s, in which keys may have changed. While no key changes, a running continuous backup extends its
 period only every 5 minutes.`
 
 const backupVerifyHelp = `Read every file of the backups in TARGET and check its checksum. Then read the newest backup as a restore does, and count
@@ -85,7 +85,7 @@ func inspectBackups(
 		case has(backup.Unreadable):
 			return fmt.Errorf("%s has backups that cannot be read now, and so are not checked", t)
 		case slices.ContainsFunc(periods, func(p backup.Period) bool { return p.State != backup.Complete }):
-			return fmt.Errorf("%s has periods that end early: the moments from their end up to the stream's next backup cannot be restored", t)
+			return fmt.Errorf("%s has periods that end early: the moments from their end up to the continuous backup's next backup cannot be restored", t)
 		case !has(backup.Complete):
 			return exit.With(exit.NotFound, fmt.Errorf("%s has no complete backup", t))
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -33,24 +34,34 @@ If the cluster is gone, restore into a new one with --tokens and --settings. App
 new cluster can continue the backups in TARGET.
 
 Restored keys get new versions, so an old ETag never matches. For that, the restore raises the versions of a new, empty
-cluster first, which needs an administrator. Otherwise a token needs --write for the range.`
+cluster first, which needs an administrator. Otherwise a token needs --write for the range.
+
+With --follow, an empty cluster becomes a standby: it loads a continuous backup, and then applies the changes of every
+second, until a signal ends the command. A standby serves reads, and refuses writes. 'kring status' shows its lag. The
+same command resumes on any machine, and takes over from an earlier one. It only reads TARGET.
+
+--promote makes a standby a normal cluster, with the keys of the newest moment in TARGET. It may be repeated. Before a
+planned switch, run 'kring readonly on' at the source. With --fail-on-gap, the promotion fails unless the source was
+read-only. If TARGET is lost, --promote --abandon keeps the keys as they are. All this needs an administrator.`
 
 const keysRestoreExamples = `  kring restore s3://backups/kring --tokens --settings   into a new cluster
   kring restore DIR --prefix users/ --at 2h --merge      undo a wrong delete
-  kring restore DIR --prefix users/ --to-prefix old/users/`
+  kring restore DIR --prefix users/ --to-prefix old/users/
+  kring restore s3://backups/kring --follow              keep a standby
+  kring restore s3://backups/kring --promote             switch to it`
 
 type keysRestoreFlags struct {
-	client               cli.ClientFlags
-	target               targetFlags
-	options              backup.RestoreOptions
-	at, prefix, toPrefix string
-	abandon              bool
+	client                   cli.ClientFlags
+	target                   targetFlags
+	options                  backup.RestoreOptions
+	at, prefix, toPrefix     string
+	abandon, follow, promote bool
 }
 
 func newKeysRestore() *cobra.Command {
 	var f keysRestoreFlags
 	cmd := &cobra.Command{
-		Use: "restore TARGET", Short: "Restore keys from a backup", Long: keysRestoreHelp, Example: keysRestoreExamples,
+		Use: "restore TARGET", Short: "Restore keys from a backup, or keep a standby", Long: keysRestoreHelp, Example: keysRestoreExamples,
 		Args: cli.Arguments(0, 1, "one TARGET"), RunE: f.run,
 	}
 	f.client.RegisterWith(cmd, cli.WaitTimeout)
@@ -71,10 +82,17 @@ func newKeysRestore() *cobra.Command {
 	flags.BoolVar(&o.Settings, "settings", false, "also restore the limits of 'kring rebalance', and compare the other settings")
 	flags.BoolVar(&o.NoKeys, "no-keys", false, "restore only --tokens and --settings")
 	flags.BoolVar(&f.abandon, "abandon", false, "forget the unfinished restores in the range; their keys stay")
+	flags.BoolVar(&f.follow, "follow", false, "make an empty cluster a standby that follows a continuous backup")
+	flags.BoolVar(&f.promote, "promote", false, "make a standby a normal cluster")
+	config.CommandLineOnly(flags.Lookup("follow")) // other commands have that flag too
+	config.CommandLineOnly(flags.Lookup("promote"))
 	return cmd
 }
 
 func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
+	if f.follow || f.promote {
+		return f.runStandby(cmd, args)
+	}
 	o, err := f.check(cmd)
 	if err != nil {
 		return err

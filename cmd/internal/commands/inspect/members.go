@@ -18,7 +18,7 @@ const membersHelp = `List the coordinators, nodes and gateways with their addres
 
 The coordinators decide whether a node is up or down. A "suspect" node is late with its heartbeats and may be declared
 down soon; a "leaving" one is shutting down cleanly. No request waits for a "sidelined" one. COPIES counts in-sync
-copies, and the standbys of a sidelined node; the number after + counts those that are catching up. If the cluster has
+copies, and those of a sidelined node; the number after + counts those that are catching up. If the cluster has
 groups, GROUP shows which nodes share their partitions.`
 
 func newMembers() *cobra.Command {
@@ -90,18 +90,18 @@ func nodeState(n *api.Node) string {
 	return n.State
 }
 
-// copiesText returns how many copies of a node are in sync, how many stand by, and how many more are catching up.
+// copiesText returns how many copies of a node are in sync, how many are sidelined, and how many more are catching up.
 func copiesText(n *api.Node) string {
 	text := strconv.Itoa(n.Copies)
 	if n.Report == nil {
 		return text
 	}
 	behind := n.Report.JoiningCopies - n.Report.StandbyCopies
-	switch standbys := n.Standbys(); {
-	case standbys > 0 && behind > 0:
-		return strings.TrimPrefix(fmt.Sprintf("%s, %d standby (%d behind)", text, standbys, behind), "0, ")
-	case standbys > 0:
-		return strings.TrimPrefix(fmt.Sprintf("%s, %d standby", text, standbys), "0, ")
+	switch aside := n.Standbys(); {
+	case aside > 0 && behind > 0:
+		return strings.TrimPrefix(fmt.Sprintf("%s, %d sidelined (%d behind)", text, aside, behind), "0, ")
+	case aside > 0:
+		return strings.TrimPrefix(fmt.Sprintf("%s, %d sidelined", text, aside), "0, ")
 	case n.Report.JoiningCopies > 0:
 		return fmt.Sprintf("%s +%d", text, n.Report.JoiningCopies)
 	}

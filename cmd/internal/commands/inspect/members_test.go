@@ -9,7 +9,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-func TestMembersShowGroupsAndStandbys(t *testing.T) {
+func TestMembersShowGroupsAndSidelinedCopies(t *testing.T) {
 	m := &api.Members{CoordinatorsReachable: true, Nodes: []api.Node{{
 		Member: api.Member{Node: "n2", State: "up", Zone: "a", Sidelined: true, Standing: "aside"},
 		Report: &api.Report{JoiningCopies: 1024, StandbyCopies: 1024},
@@ -19,9 +19,9 @@ func TestMembersShowGroupsAndStandbys(t *testing.T) {
 		require.NoError(t, printMembers(&b, m))
 		return strings.Join(strings.Fields(b.String()), " ")
 	}
-	require.Contains(t, printed(), "sidelined a 1024 standby 0")
+	require.Contains(t, printed(), "sidelined a 1024 sidelined 0")
 	require.NotContains(t, printed(), "GROUP")
 	m.Nodes[0].Group, m.Nodes[0].Report.StandbyCopies = 7, 1000
 	require.Contains(t, printed(), "ZONE GROUP COPIES")
-	require.Contains(t, printed(), "sidelined a 7 1024 standby (24 behind) 0")
+	require.Contains(t, printed(), "sidelined a 7 1024 sidelined (24 behind) 0")
 }

@@ -20,8 +20,8 @@ import (
 
 const statusHelp = `Show the health of the cluster, what is wrong, and what helps.
 
-  healthy    every key can be read and written, and the cluster has all its
-             copies and coordinators: any one member may stop
+  healthy    every partition serves, and the cluster has all its copies and
+             coordinators: any one member may stop
   degraded   every partition serves, but copies or members are missing, or
              there is a "problem"
   partial    some partitions do not serve
@@ -76,6 +76,7 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 	}
 	rows = append(rows, balanceRows(c.Balance)...)
 	now := time.Now()
+	rows = append(rows, standbyRows(c.Standby, now)...)
 	rows = append(rows, backupRows(c.Backups, now)...)
 	if c.Checked != nil {
 		add("checked", "%s", checkedText(c.Checked, now))
@@ -156,7 +157,7 @@ func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 		text += fmt.Sprintf(", %d copies", n.Copies)
 	}
 	if n.StandbyCopies > 0 {
-		text += fmt.Sprintf(", %d standing by", n.StandbyCopies)
+		text += fmt.Sprintf(", %d following the writes", n.StandbyCopies)
 	}
 	switch behind := n.JoiningCopies - n.StandbyCopies; {
 	case behind > 0 && (n.Kind == "down" || n.Kind == "full"):
@@ -218,6 +219,24 @@ func count(c api.Count) string {
 	return fmt.Sprintf("%d of %d up", c.Up, c.Total)
 }
 
+// standbyRows returns the row of kring status with the lag of a standby.
+func standbyRows(s *api.Standby, now time.Time) [][]string {
+	if s == nil {
+		return nil
+	}
+	text := "starting"
+	switch {
+	case s.Loaded != nil:
+		text = fmt.Sprintf("has loaded %.0f%% of a backup in %s", 100**s.Loaded, output.Printable(s.Target))
+	case !s.Moment.IsZero():
+		text = fmt.Sprintf("%s behind, follows %s", output.Span(max(now.Sub(s.Moment), 0)), output.Printable(s.Target))
+	}
+	if s.SourceReadOnly {
+		text += "; the source is read-only"
+	}
+	return output.FoldedRows("standby", text)
+}
+
 // backupRows returns the rows of kring status about backups and restores.
 func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 	if b == nil {
@@ -235,7 +254,7 @@ func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 		if s.Target != "" {
 			text += " in " + output.Printable(s.Target)
 		}
-		rows = append(rows, []string{"stream", text})
+		rows = append(rows, []string{"continuous", text})
 	}
 	for _, r := range b.Restores {
 		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,

@@ -90,7 +90,7 @@ groups:
           summary: "Keys have been locked for {{ $value | humanizeDuration }}, by a transaction that waits for partition {{ $labels.partition }}"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/troubleshooting.md#keys-stay-locked
       - alert: KringProblem
-        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="degraded", kind!~"not_serving|sidelined"}) > 0'
+        expr: 'max by (cluster, namespace, job, kind) (kring_coordinator_concerns{severity="degraded", kind!~"not_serving|sidelined|standby_behind"}) > 0'
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -217,7 +217,7 @@ groups:
         annotations:
           summary: "The keys have no complete backup of the last 26 hours"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#schedule
-      # The nodes keep 10 minutes of log by default. A stream that resumes within that time loses no change.
+      # The nodes keep 10 minutes of log by default. A continuous backup that resumes within that time loses no change.
       # With several targets, the metric has the one that is furthest behind.
       - alert: KringBackupStreamStopped
         expr: 'time() - (max by (cluster, namespace, job) (kring_coordinator_backup_stream_timestamp_seconds) > 0) > 60'
@@ -226,6 +226,16 @@ groups:
         annotations:
           summary: "A continuous backup has saved nothing for {{ $value | humanizeDuration }}; kring status names its target"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/backup.md#when-the-stream-stops
+      # The lag grows if the source, its continuous backup, the target or the follower has stopped.
+      - alert: KringStandbyBehind
+        expr: >-
+          min by (cluster, namespace, job) (kring_coordinator_standby_lag_seconds) > 60
+          or max by (cluster, namespace, job) (kring_coordinator_concerns{kind="standby_behind"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A standby could not take over with recent keys: kring status says why"
+          runbook_url: https://github.com/kringdb/kring/blob/main/docs/standby.md#lag
       - alert: KringRestoreUnfinished
         expr: 'max by (cluster, namespace, job) (kring_coordinator_restore_idle_seconds) > 300'
         for: 1m

@@ -18,7 +18,7 @@ kind: Deployment
 metadata:
   {{- include "kring.metadata" $job | nindent 2 }}
 spec:
-  replicas: 1 # a second stream would stop the first
+  replicas: 1 # a second continuous backup would stop the first
   strategy: {type: Recreate}
   selector:
     matchLabels:
@@ -30,7 +30,7 @@ spec:
     spec:
       {{- include "kring.pod" . | nindent 6 }}
       {{- with include "kring.machines" .Values.coordinator | trim }}{{ . | nindent 6 }}{{ end }}
-      {{- include "kring.backupPod" . | nindent 6 }}
+      {{- include "kring.targetPod" (list . $backup (list "backup" "--continuous")) | nindent 6 }}
 {{- else }}
 apiVersion: batch/v1
 kind: CronJob
@@ -48,17 +48,20 @@ spec:
             {{- include "kring.labels" $job | nindent 12 }}
         spec:
           {{- include "kring.jobPod" . | nindent 10 }}
-          {{- include "kring.backupPod" . | nindent 10 }}
+          {{- include "kring.targetPod" (list . $backup (list "backup")) | nindent 10 }}
 {{- end }}
 {{- end }}
 
-{{- define "kring.backupPod" -}}
-{{- $backup := .Values.backup -}}
+{{- /* The pod of a command that uses a target. Its arguments are the root, the values of the job, and the command. */}}
+{{- define "kring.targetPod" -}}
+{{- $backup := index . 1 -}}
+{{- $command := index . 2 -}}
+{{- with index . 0 -}}
 automountServiceAccountToken: false
 containers:
   - name: kring
     {{- include "kring.container" . | nindent 4 }}
-    args: {{ concat (ternary (list "backup" "--continuous") (list "backup") $backup.continuous) $backup.args | toJson }}
+    args: {{ concat $command $backup.args | toJson }}
     {{- with $backup.secretName }}
     envFrom: [{secretRef: {name: {{ . | quote }}}}]
     {{- end }}
@@ -73,12 +76,18 @@ containers:
       {{- if $backup.authorities }}
       - {name: SSL_CERT_FILE, value: /authorities/s3.pem}
       {{- end }}
+      {{- if $backup.keySecretName }}
+      - {name: KRING_DECRYPT_WITH, value: /key/backup.key}
+      {{- end }}
     resources:
       {{- toYaml $backup.resources | nindent 6 }}
-{{- if or $backup.authorities .Values.security.enabled }}
+{{- if or $backup.authorities $backup.keySecretName .Values.security.enabled }}
     volumeMounts:
       {{- if $backup.authorities }}
       - {name: authorities, mountPath: /authorities, readOnly: true}
+      {{- end }}
+      {{- if $backup.keySecretName }}
+      - {name: key, mountPath: /key, readOnly: true}
       {{- end }}
       {{- if .Values.security.enabled }}
       - {name: client, mountPath: /client, readOnly: true}
@@ -87,8 +96,12 @@ volumes:
   {{- with $backup.authorities }}
   - {name: authorities, configMap: {name: {{ . | quote }}}}
   {{- end }}
+  {{- with $backup.keySecretName }}
+  - {name: key, secret: {secretName: {{ . | quote }}, defaultMode: 288}}
+  {{- end }}
   {{- if .Values.security.enabled }}
   {{- include "kring.clientVolume" . | nindent 2 }}
   {{- end }}
+{{- end }}
 {{- end }}
 {{- end -}}

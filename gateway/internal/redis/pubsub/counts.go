@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"slices"
 	"strconv"
 	"sync"
@@ -64,7 +65,7 @@ func (c *counts) run() {
 			}
 		}
 		parts, size := c.encode()
-		if err := c.store(parts); err != nil {
+		if err := c.store(parts); err != nil && !errors.Is(err, client.ErrReadOnly) {
 			c.broker.config.Log.Warn("cannot store the numbers of Redis subscribers: NUMSUB at other gateways may be wrong", "error", err)
 		}
 		select {

@@ -23,6 +23,7 @@ import (
 // Cluster has the calls that a Sweeper makes. *core.Client implements it.
 type Cluster interface {
 	Level() (level uint32, known bool)
+	Fence() ring.Fence
 	Get(ctx context.Context, key []byte, options ...client.Option) (client.Value, error)
 	Put(ctx context.Context, key, value []byte, options ...client.Option) (client.Result, error)
 	Delete(ctx context.Context, key []byte, options ...client.Option) (client.Result, error)
@@ -118,12 +119,16 @@ func (s *Sweeper) Run(ctx context.Context, every time.Duration, log *slog.Logger
 
 // Sweep examines one tree, or all if the name is empty. It returns the time that it has spent on trees without garbage.
 func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (search time.Duration, failure error) {
-	if level, _ := s.cluster.Level(); level < ring.TreeLevel {
+	if level, _ := s.cluster.Level(); level < ring.TreeLevel || s.cluster.Fence().Closed() {
 		return 0, nil
 	}
 	for item, err := range s.cluster.Scan(ctx, client.Range{Prefix: []byte(ownkeys.Anchors + name), Values: true}) {
 		if err != nil {
 			return search, err
+		}
+		// In a standby, a head may have expired while its renewal is in transfer. A verdict from then must not outlast the promotion.
+		if s.cluster.Fence().Closed() {
+			return search, failure
 		}
 		name, number, ok := tree.ParseKey(string(item.Key))
 		if !ok {

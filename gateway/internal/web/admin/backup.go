@@ -40,13 +40,18 @@ func (a *Admin) backupRoutes(routes exchange.Routes) {
 	routes.Add(api.RestoreKeysPath, backupRoute(a, a.mayRestore, a.restoreKeys), http.MethodPost)
 	routes.Add(api.RestoreVersionsPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.RaiseVersions)), http.MethodPost)
 	routes.Add(api.RestoreTokenPath, backupRoute(a, mayAdminister, onTokenList(a, Tokens.PutToken)), http.MethodPost)
+	routes.Add(api.RestoreFencePath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.ChangeFence)), http.MethodPost)
+	routes.Add(api.RestoreBarrierPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.AwaitFence)), http.MethodPost)
+	routes.Add(api.RestoreProgressPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.NoteStandby)), http.MethodPost)
+	routes.Add(api.RestoreChangesPath, backupRoute(a, mayAdminister, onBackups(a, client.Backups.ApplyChanges)), http.MethodPost)
 }
 
 // JudgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
-// tokens, so a refusal of that call does not belong in the audit log.
+// tokens, so a refusal of that call does not belong in the audit log. Nor do the calls that a standby's follower makes every second.
 func JudgedByBody(path string) bool {
 	switch path {
-	case api.BackupPositionsPath, api.BackupPagePath, api.BackupLogsPath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath:
+	case api.BackupPositionsPath, api.BackupPagePath, api.BackupLogsPath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath,
+		api.RestoreProgressPath, api.RestoreChangesPath:
 		return true
 	}
 	return false

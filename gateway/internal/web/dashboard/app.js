@@ -17,7 +17,7 @@ import { bar, button, focusOn } from './parts.js'
 import { locate } from './place.js'
 import { ask, begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
-import { changing, compare, lacksCopies, story } from './story.js'
+import { changing, compare, lacksCopies, lag, story } from './story.js'
 import { clock, count, number, percent } from './text.js'
 import { route as routeUsage, usage } from './usage.js'
 
@@ -99,7 +99,8 @@ function draw() {
   document.documentElement.classList.toggle('stale', old)
   document.documentElement.classList.toggle('locked', Boolean(state.locked))
   document.title = state.cluster?.cluster_name ? `${state.cluster.cluster_name} · ${health}` : 'Kring'
-  fill(element('status'), state.cluster?.cluster_name && h('span', { class: 'cluster' }, state.cluster.cluster_name), h('span', { class: `pill ${old ? 'bad' : tones[health] ?? ''}` }, health))
+  fill(element('status'), state.cluster?.cluster_name && h('span', { class: 'cluster' }, state.cluster.cluster_name), h('span', { class: `pill ${old ? 'bad' : tones[health] ?? ''}` }, health),
+    state.cluster?.standby && h('span', { class: 'pill' }, `standby, ${lag(state.cluster.standby, now())}`))
   fill(element('live'), state.heard > 0 && (old ? `as of ${clock(state.at)}` : 'live'))
   const others = old ? (state.members?.gateways ?? []).map(g => g.address).filter(a => a && a !== location.host) : []
   fill(element('story'),

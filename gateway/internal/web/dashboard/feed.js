@@ -38,7 +38,7 @@ export const stale = () => state.heard > 0 && (state.lost || performance.now() -
 export const now = () => state.at + silence() // by the gateway's clock: the viewer's may be wrong
 
 const take = {
-  // Partitions name nodes by their place in `nodes`. held counts the copies of each node, standbys included.
+  // Partitions name nodes by their place in `nodes`. held counts the copies of each node, sidelined copies included.
   table({ version, replicas, nodes, partitions }) {
     const size = partitions.length
     const table = { version, replicas, size, nodes, primary: new Int16Array(size), copies: Array(size), joining: Array(size), held: [], sidelined: new Set() }
@@ -93,11 +93,11 @@ function place(table, i, [primary, copies, joining = NONE]) {
   table.joining[i] = joining
 }
 
-// The joiners of a sidelined node are standbys: they receive every write, and count as copies. Those of a full or failed node do not.
+// The joiners of a sidelined node are sidelined copies: they receive every write, and count as copies. Those of a full or failed node do not.
 const sidelinedOf = table => new Set((state.members?.nodes ?? []).filter(n => n.sidelined && (n.standing === 'aside' || n.standing === 'draining'))
   .map(n => table.nodes.indexOf(n.node)))
 
-// copiesOf returns the nodes that have a partition in sync, and then those with a standby.
+// copiesOf returns the nodes that have a partition in sync, and then those with a sidelined copy.
 /** @param {Table} table @param {number} partition */
 export const copiesOf = ({ copies, joining, sidelined }, partition) => (sidelined.size
   ? [...copies[partition], ...joining[partition].filter(n => sidelined.has(n))] : copies[partition])

@@ -22,7 +22,7 @@ export function answer(key, partition, tryKey) {
   const heavy = state.cluster?.balance?.heavy.find(p => p.partition === at)
   return [found && h('p', { key: 'hash', class: 'hash' }, 'xxhash64(', h('mark', {}, found.tag || 'key'), `) = ${found.hash.toString(16).padStart(16, '0')}, modulo ${number(table.size)} is ${at}`),
     h('p', { key: 'place', class: 'place' }, h('b', {}, `Partition ${at}`), primary ? h('span', {}, dot(primary), h('b', {}, primary), ' primary') : h('span', {}, 'no primary'),
-      others.map(n => h('span', { key: n }, dot(table.nodes[n]), table.nodes[n], !table.copies[at].includes(n) && ' standby')),
+      others.map(n => h('span', { key: n }, dot(table.nodes[n]), table.nodes[n], !table.copies[at].includes(n) && ' sidelined')),
       heavy && h('span', { class: 'muted' }, heavyText(heavy)))]
 }
 

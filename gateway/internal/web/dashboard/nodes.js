@@ -40,7 +40,7 @@ const condition = n => {
   return n.report?.joining_copies ? ['joining'] : []
 }
 
-// catchingUp counts the copies of a node that are neither in sync nor standbys.
+// catchingUp counts the copies of a node that are neither in sync nor sidelined.
 /** @param {Api['Node']} n */
 const catchingUp = n => (state.table?.sidelined.has(state.table.nodes.indexOf(n.node)) ? 0 : n.report?.joining_copies ?? 0)
 
@@ -107,7 +107,7 @@ function details({ address, zone, group, weight, primaries, state: is, report, a
     fact(is === 'down' ? 'Down since' : 'Up since', since && `${moment(since)} (${span(now() - Date.parse(since))})`),
     fact('Latency, p99', is !== 'down' && load?.p99_us && latency(load.p99_us)),
     fact('Bytes', amounts && `${bytes(amounts.bytes)}, share ${bytes(amounts.bytes_share)}`), fact('Load/s', amounts && `${short(amounts.load)}, share ${short(amounts.load_share)}`),
-    fact('Standbys', report?.standby_copies && `${number(report.standby_copies)} of ${number(report.joining_copies)} follow the writes`),
+    fact('Sidelined copies', report?.standby_copies && `${number(report.standby_copies)} of ${number(report.joining_copies)} follow the writes`),
     fact('Primary of', primaries > 0 && count(primaries, 'partition')), fact('Disk used', load && bytes(load.bytes_on_disk)),
     fact('Disk free', load?.disk_free_bytes && bytes(load.disk_free_bytes)), fact('Disk sync, p99', load?.sync_p99_ms && latency(load.sync_p99_ms * 1000)))
 }

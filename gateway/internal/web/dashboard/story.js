@@ -32,8 +32,19 @@ export function story(state, now, silent) {
   if (!cluster || cluster.health === 'unknown') return { tone: 'warn', title: 'No coordinator answers',
     text: 'Reads and writes continue while the nodes stay up. This is the last partition map of this gateway; until a coordinator answers, no failed node is replaced.' }
   const known = { ...state, cluster, table }
-  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? movement(known) ?? absent(known) ?? skewed(known) ?? rest(known)
+  return stopped(known) ?? sidelined(known) ?? lacking(known, now) ?? fenced(known, now) ?? movement(known) ?? absent(known) ?? skewed(known) ?? rest(known)
 }
+
+// fenced tells of a cluster that refuses writes.
+/** @param {Known} state */
+function fenced({ cluster: { read_only: readOnly, standby, concerns = [] } }, now) {
+  if (!standby) return readOnly ? { tone: 'warn', title: 'This cluster is read-only', text: 'It serves reads, and refuses writes.' } : null
+  const follows = `It follows ${standby.target ?? 'a continuous backup'}, serves reads, and refuses writes.`
+  return { tone: concerns.some(c => c.kind === 'standby_behind') ? 'bad' : undefined, title: 'This cluster is a standby', text: `${lag(standby, now)}. ${follows}` }
+}
+
+/** @param {Api['Standby']} standby */
+export const lag = ({ moment, loaded }, now) => (moment ? `${span(Math.max(now - Date.parse(moment), 0))} behind` : `${percent(loaded ?? 0)} loaded`)
 
 // A node that fails while it drains keeps the state draining.
 /** @param {State} state */
@@ -71,7 +82,7 @@ function living(state, away = downOf(state)) {
   return { short, fewest, most }
 }
 
-// lacksCopies reports whether a partition has too few copies on nodes that are up. Standbys count.
+// lacksCopies reports whether a partition has too few copies on nodes that are up. Sidelined copies count.
 export function lacksCopies(state) {
   const { table } = state, down = new Set(downOf(state).map(n => table.nodes.indexOf(n.node)))
   return table.copies.some((_, p) => copiesOf(table, p).filter(n => !down.has(n)).length < table.replicas)

@@ -57,6 +57,7 @@ var renderings = map[kverr.Code]rendering{
 	kverr.Unauthenticated:     {http.StatusUnauthorized, "Token needed"},
 	kverr.Forbidden:           {http.StatusForbidden, "Not allowed"},
 	kverr.RateLimited:         {http.StatusTooManyRequests, "Too many requests"},
+	kverr.ReadOnly:            {http.StatusConflict, "Cluster is read-only"},
 	kverr.Conflict:            {http.StatusConflict, "Conflict"},
 	kverr.Corrupt:             {http.StatusInternalServerError, "Corrupt data"},
 	kverr.Canceled:            {statusClientGone, "Client went away"},

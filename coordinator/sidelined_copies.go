@@ -7,18 +7,18 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// The partition map does not say whether a standby has the data. Its primary reports that in every heartbeat.
+// The partition map does not say whether a sidelined copy has the data. Its primary reports that in every heartbeat.
 
-// noteStandbys sets Condition.Follows in v. Only the report of a partition's present, healthy primary counts. The caller must
+// noteSidelinedCopies sets Condition.Follows in v. Only the report of a partition's present, healthy primary counts. The caller must
 // hold mu.
-func (h *heartbeats) noteStandbys(t *ring.Table, v plan.View) {
+func (h *heartbeats) noteSidelinedCopies(t *ring.Table, v plan.View) {
 	h.following = nil
 	if !slices.ContainsFunc(t.Members, func(m ring.Member) bool { return m.Sidelined }) {
 		return
 	}
 	follows := map[ring.NodeID][]ring.PartitionID{}
 	for id := range h.nodes {
-		for _, s := range h.nodes[id].standbys {
+		for _, s := range h.nodes[id].sidelinedCopies {
 			for _, number := range s.GetPartitions() {
 				if p := t.Partition(ring.PartitionID(number)); p != nil && p.Primary.Node == id && v[id].Health == plan.Healthy {
 					follows[ring.NodeID(s.GetNodeId())] = append(follows[ring.NodeID(s.GetNodeId())], p.ID)
@@ -32,14 +32,14 @@ func (h *heartbeats) noteStandbys(t *ring.Table, v plan.View) {
 			v[id] = c
 		}
 	}
-	following, behind := v.Standbys(t)
+	following, behind := v.SidelinedCopies(t)
 	h.following = make(map[ring.NodeID]bool, len(following))
 	for id := range following {
 		h.following[id] = behind[id] == 0
 	}
 }
 
-// behind returns the IDs of the sidelined nodes with a standby that is not known to follow the log.
+// behind returns the IDs of the sidelined nodes with a sidelined copy that is not known to follow the log.
 func (h *heartbeats) behind(t *ring.Table) (ids []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

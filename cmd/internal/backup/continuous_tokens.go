@@ -1,0 +1,101 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// A segment has the whole list of tokens if that has changed, and at the beginning of a folder. So a standby also learns of revocations.
+
+// tokenWatch has the newest list of tokens.
+type tokenWatch struct {
+	asking sync.Mutex                  // so that an older answer never replaces a newer one
+	newest atomic.Pointer[savedTokens] // nil: not known
+}
+
+type savedTokens struct {
+	list   *kringv1.AccessList
+	stored []byte // like a page
+}
+
+// tokenLoop reads the tokens every second. The keys matter more, so it never fails.
+func (s *continuous) tokenLoop(ctx context.Context) error {
+	for wait, failed := time.Duration(0), false; backoff.Pause(ctx, wait); {
+		err := s.readTokens(ctx)
+		wait = cutEvery
+		switch {
+		case errors.Is(err, ErrNotAdmin):
+			wait = retryBackupAfter
+		case err != nil && !failed && ctx.Err() == nil:
+			s.Say(fmt.Sprintf("the continuous backup still runs, but saves no changes of the tokens for now: %v", err))
+		}
+		failed = err != nil
+	}
+	return context.Cause(ctx)
+}
+
+// readTokens makes the next segment save the present tokens, unless an earlier one has them.
+func (s *continuous) readTokens(ctx context.Context) error {
+	if s.Control == nil {
+		return ErrNotAdmin
+	}
+	s.tokens.asking.Lock()
+	defer s.tokens.asking.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+	defer cancel()
+	list, err := s.Control.Tokens(ctx)
+	if err != nil {
+		return err
+	}
+	list = cmp.Or(list, new(kringv1.AccessList))
+	if old := s.tokens.newest.Load(); old != nil && proto.Equal(old.list, list) {
+		return nil
+	}
+	b, err := proto.Marshal(list)
+	if err == nil {
+		b, err = pack(b, s.PublicKeys)
+	}
+	if err == nil {
+		s.tokens.newest.Store(&savedTokens{proto.CloneOf(list), b})
+	}
+	return err
+}
+
+// savedFence returns the fence that the segment of a cut names. A planned switch relies on that segment, so it must also have the
+// tokens of this moment. If they cannot be read, a later cut names the fence.
+func (s *continuous) savedFence(ctx context.Context, c *cut) uint64 {
+	fence := c.GetReadOnlyFence()
+	if fence == 0 || fence == s.tip.fence {
+		return fence
+	}
+	if err := s.readTokens(ctx); err != nil && !errors.Is(err, ErrNotAdmin) {
+		return 0 // tokenLoop reports the error
+	}
+	return fence
+}
+
+// tokens decodes the list of a segment; nil: it has none.
+func (s *segment) tokens(unpack unpacker) (*kringv1.AccessList, error) {
+	if s.Tokens == nil {
+		return nil, nil
+	}
+	b, err := unpack(s.Name, *s.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	list := new(kringv1.AccessList)
+	if err := proto.Unmarshal(b, list); err != nil {
+		return nil, damaged(s.Name, "its tokens: %v", err)
+	}
+	return list, nil
+}

@@ -1,0 +1,293 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// tailing is a reader that keeps its keys in memory.
+type tailing struct {
+	*Tail
+	Reading
+	s       *streamed
+	keys    map[string]string
+	tokens  []string
+	steps   []*Step
+	failing func(*Step) bool // the reader is killed after it has applied that step; nil: never
+}
+
+func newTailing(s *streamed, secret crypt.SecretKeys) *tailing {
+	o := quiet
+	o.SecretKeys = secret
+	r := &tailing{Tail: NewTail(s.to, o), s: s}
+	r.loadBase()
+	return r
+}
+
+func (r *tailing) noteTokens(list *kringv1.AccessList) {
+	if list != nil {
+		r.tokens = nil
+		for _, t := range list.GetTokens() {
+			r.tokens = append(r.tokens, t.GetName())
+		}
+	}
+}
+
+func (r *tailing) loadBase() {
+	t := r.s.t
+	base, err := r.Base(t.Context(), time.Time{})
+	require.NoError(t, err)
+	walk, err := base.Open(t.Context())
+	require.NoError(t, err)
+	r.keys, r.Reading = map[string]string{}, Reading{Cluster: base.Cluster, Applied: base.Place, Moment: base.Moment}
+	for id := range base.Partitions {
+		require.NoError(t, walk(t.Context(), id, func(rec *record) error { r.keys[string(rec.Key)] = string(rec.Value); return nil }))
+	}
+	r.noteTokens(base.Tokens)
+}
+
+// follow checks each whole step against the model, and that the target stays as it is.
+func (r *tailing) follow() (End, error) {
+	before := slices.Sorted(maps.Keys(r.s.to.files))
+	defer func() { require.Equal(r.s.t, before, slices.Sorted(maps.Keys(r.s.to.files))) }()
+	r.steps = nil
+	return r.Follow(r.s.t.Context(), r.Reading, func(s *Step) error {
+		r.Applying, r.steps = s.Toward, append(r.steps, s)
+		for _, rec := range s.Records {
+			r.keys[string(rec.Key)] = string(rec.Value)
+			if rec.Kind == kringv1.BackupRecord_KIND_DELETED {
+				delete(r.keys, string(rec.Key))
+			}
+		}
+		r.noteTokens(s.Tokens)
+		if r.failing != nil && r.failing(s) {
+			return errCut
+		}
+		if s.Whole {
+			r.Applied, r.Applying, r.Moment = s.Toward, nil, s.Moment
+			require.Equal(r.s.t, r.s.c.moments[s.Moment.UnixMilli()], r.keys)
+		}
+		return nil
+	})
+}
+
+func (r *tailing) requireAt(moment time.Time) {
+	r.s.t.Helper()
+	end, err := r.follow()
+	require.NoError(r.s.t, errors.Join(err, end.Problem))
+	require.Equal(r.s.t, moment, r.Moment)
+	require.Nil(r.s.t, r.Applying)
+}
+
+func (r *tailing) requireGap() {
+	r.s.t.Helper()
+	_, err := r.follow()
+	require.ErrorIs(r.s.t, err, ErrGap)
+	r.loadBase()
+}
+
+func TestTailFollowsThroughRestartsAndBackups(t *testing.T) {
+	s := startStream(t)
+	r := newTailing(s, crypt.SecretKeys{})
+	for round := range 60 {
+		switch round % 10 {
+		case 3:
+			s.restart()
+		case 5:
+			s.c.failOver()
+		case 7:
+			require.NoError(t, s.takeBackup(t.Context()))
+		}
+		moments := s.seconds(1 + round%4)
+		r.stepBytes = []int{0, 1, 2000}[round%3]
+		r.failing = func(*Step) bool { return s.c.random.IntN(3) == 0 }
+		if _, err := r.follow(); err != nil { // the next process takes smaller steps
+			require.ErrorIs(t, err, errCut)
+			r.Tail = NewTail(s.to, quiet)
+			r.stepBytes = 1
+		}
+		r.failing = nil
+		r.requireAt(moments[len(moments)-1])
+	}
+}
+
+func TestTailHoldsNoMoreThanAStep(t *testing.T) {
+	s := startStream(t)
+	r := newTailing(s, crypt.SecretKeys{})
+	r.stepBytes = 5 * recordBytes
+	r.requireAt(s.seconds(100)[99])
+	for _, step := range r.steps {
+		require.Less(t, len(step.Records), 20)
+	}
+}
+
+func TestTailAppliesNoPartOfAnIncompleteCut(t *testing.T) {
+	s := startStream(t)
+	r := newTailing(s, crypt.SecretKeys{})
+	moment := s.seconds(1)[0]
+	s.c.churn(40)
+	s.to.arm(2)
+	_, err := s.step(t.Context(), false)
+	require.Error(t, err)
+	s.to.armed, r.stepBytes = false, 1
+	r.requireAt(moment)
+	require.Equal(t, s.c.moments[moment.UnixMilli()], r.keys)
+	s.restart()
+	r.requireAt(s.cut())
+}
+
+func TestTailReportsGaps(t *testing.T) {
+	for name, cause := range map[string]func(s *streamed, r *tailing){
+		"a new period": func(s *streamed, _ *tailing) {
+			require.NoError(t, s.endPeriod(obstaclef("test")))
+			require.NoError(t, s.takeBackup(t.Context()))
+		},
+		"pruning": func(s *streamed, _ *tailing) {
+			s.Keep = Retention{Last: 1}
+			for range 3 {
+				s.seconds(2)
+				require.NoError(t, s.takeBackup(t.Context()))
+			}
+		},
+		"a missing segment before a backup": func(s *streamed, _ *tailing) {
+			delete(s.to.files, s.segmentOf(s.seconds(3)[1]))
+			require.NoError(t, s.takeBackup(t.Context()))
+		},
+		"a second process that continues from an earlier moment": func(s *streamed, r *tailing) {
+			old := s.continuous
+			s.restart()
+			newer := s.continuous
+			_, end := s.out.saved()
+			marker := slices.IndexFunc(folders(mustList(s)), func(f folder) bool { return f.id == end.folder })
+			name := folders(mustList(s))[marker].marker()
+			delete(s.to.files, name) // it is still in transfer
+			s.continuous = old
+			r.requireAt(s.seconds(1)[0])
+			s.continuous, s.to.files[name] = newer, nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startStream(t)
+			r := newTailing(s, crypt.SecretKeys{})
+			r.requireAt(s.seconds(2)[1])
+			cause(s, r)
+			last := s.seconds(1)[0]
+			r.requireGap()
+			r.requireAt(last)
+		})
+	}
+}
+
+func mustList(s *streamed) map[string]int64 {
+	sizes, err := s.to.List(s.t.Context())
+	require.NoError(s.t, err)
+	return sizes
+}
+
+func TestTailStopsBeforeDamage(t *testing.T) {
+	for _, stepBytes := range []int{0, 1} {
+		s := startStream(t)
+		r := newTailing(s, crypt.SecretKeys{})
+		r.stepBytes = stepBytes
+		good := s.seconds(2)[1]
+		s.c.churn(40)
+		name := s.segmentOf(s.cut())
+		last, intact := s.seconds(1)[0], s.to.files[name]
+		s.to.files[name] = intact[:len(intact)-1]
+		if stepBytes == 1 { // it has applied the first parts of that cut
+			r.requireGap()
+		}
+		end, err := r.follow()
+		require.NoError(t, err)
+		require.ErrorIs(t, end.Problem, ErrDamaged)
+		require.Equal(t, s.c.moments[good.UnixMilli()], r.keys)
+		s.to.files[name] = intact
+		r.requireAt(last)
+	}
+}
+
+// fenced is a cluster that may be read-only.
+type fenced struct {
+	*model
+	fence uint64
+}
+
+func (f *fenced) Cut(ctx context.Context) (*kringv1.BackupPositions, error) {
+	at, err := f.model.Cut(ctx)
+	at.ReadOnlyFence = f.fence
+	return at, err
+}
+
+func TestSegmentsCarryTokensAndTheFence(t *testing.T) {
+	public, secret, err := crypt.NewKeys()
+	require.NoError(t, err)
+	tokens := newControl("shop", "confidential")
+	s := startStream(t, func(o *ContinuousOptions) { o.Control, o.PublicKeys = tokens, public })
+	source := &fenced{model: s.c}
+	s.cuts.cluster = source
+	r := newTailing(s, secret)
+	require.Equal(t, []string{"shop", "confidential"}, r.tokens)
+
+	tokens.list = newControl("confidential").list
+	require.NoError(t, s.readTokens(t.Context()))
+	r.requireAt(s.cut())
+	require.Equal(t, []string{"confidential"}, r.tokens, "a revocation needs no change of a key")
+	require.False(t, r.steps[0].ReadOnly)
+
+	tokens.list, source.fence = newControl("last").list, 7
+	r.requireAt(s.cut())
+	require.Equal(t, []string{"last"}, r.tokens, "the last cut has the last tokens")
+	require.True(t, r.steps[0].ReadOnly)
+	require.EqualValues(t, 7, s.out.savedFence())
+
+	source.fence = 0
+	r.requireAt(s.cut())
+	require.False(t, r.steps[0].ReadOnly, "the source may take writes again")
+	for name, file := range s.to.files {
+		if n, err := decodeSegment(name, file, len(s.c.logs)); err == nil && n.Tokens != nil {
+			_, err := decompress(name, *n.Tokens)
+			require.Error(t, err, "the tokens are encrypted")
+		}
+	}
+}
+
+func TestIdleSourceGivesSignsOfLife(t *testing.T) {
+	for _, immutable := range []bool{false, true} {
+		runLive(t, func(t *testing.T, l *live) {
+			l.locked(func() { l.to.immutable = immutable })
+			r := newTailing(&l.streamed, crypt.SecretKeys{})
+			lag := func() time.Duration {
+				<-time.After(2 * time.Minute)
+				synctest.Wait()
+				_, err := r.follow()
+				require.NoError(t, err)
+				end, err := r.follow()
+				require.NoError(t, err)
+				return time.Since(latest(r.Moment, end.Until))
+			}
+			require.LessOrEqual(t, lag(), pulseEvery+3*cutEvery)
+			require.NoError(t, l.stop())
+			require.GreaterOrEqual(t, lag(), 2*time.Minute, "a stopped one gives none")
+		})
+	}
+}
+
+func FuzzPulse(f *testing.F) {
+	f.Add("1700000000000ABCDEFGH 3 1700000000000")
+	f.Fuzz(func(t *testing.T, text string) {
+		if at, _, ok := parsePulse(text); ok {
+			require.True(t, strings.HasPrefix(text, at.folder+" "))
+		}
+	})
+}

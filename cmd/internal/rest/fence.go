@@ -1,0 +1,54 @@
+package rest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// ChangeFence changes who may write, if the fence still has the request's number.
+func (b *Backups) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
+	resp := new(kringv1.FenceState)
+	return resp, b.post(ctx, api.RestoreFencePath, req, resp)
+}
+
+// NoteStandby stores the progress of a standby, and returns the fence.
+func (b *Backups) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+	resp := new(kringv1.FenceState)
+	err := b.post(ctx, api.RestoreProgressPath, req, resp)
+	if errors.Is(err, ErrOlderGateway) {
+		err = fmt.Errorf("read-only clusters and standbys need cluster level %d, and the gateway runs an older release: upgrade all members, "+
+			"and then run 'kring level raise'", ring.FenceLevel)
+	}
+	return resp, err
+}
+
+// AwaitFence returns when the nodes obey a fence, and all earlier writes have ended. It names the nodes that are down.
+func (b *Backups) AwaitFence(ctx context.Context, number uint64) (down []string, _ error) {
+	resp := new(kringv1.AwaitFenceResponse)
+	err := b.post(ctx, api.RestoreBarrierPath, &kringv1.AwaitFenceRequest{Number: number}, resp)
+	return resp.GetDown(), err
+}
+
+// ApplyChanges writes and deletes stored keys in a standby. It makes only one attempt: a gateway that hangs could apply the changes
+// after later ones. So after an error, the caller must change the fence before it writes again.
+func (b *Backups) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error {
+	return postWith(ctx, b.once, api.RestoreChangesPath, req, new(kringv1.ApplyChangesResponse))
+}
+
+// once is retry without a second attempt. After a failure, the next call tries another gateway.
+func (b *Backups) once(ctx context.Context, do attempt) error {
+	turn, bases := b.turn.Load(), b.client.bases
+	gateway := &Client{bases: bases[turn%uint64(len(bases)):][:1], http: b.client.http, token: *b.token.Load()}
+	ctx, cancel := context.WithTimeout(ctx, b.timeout/2)
+	defer cancel()
+	_, err := gateway.unlessHung(ctx, firstPatience, do)
+	if err != nil {
+		b.turn.CompareAndSwap(turn, turn+1)
+	}
+	return err
+}

@@ -1,0 +1,171 @@
+package standby
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	pollEvery = 500 * time.Millisecond // each poll lists the target twice
+	maxPause  = 5 * time.Second        // after a failure
+	sayEvery  = time.Minute            // that a failure lasts
+)
+
+// ErrPromoted means that Follow was called for a cluster that is no standby any more.
+var ErrPromoted = errors.New("this cluster was promoted, and follows no backup any more: remove its follower. For a new standby, " +
+	"start a new cluster")
+
+var errHasKeys = errors.New("the cluster has keys, and a standby would delete them: start a new, empty cluster, or check --addr")
+
+// Follow makes an empty cluster a standby of a source, or resumes that. It takes over from an earlier follower. Once it has begun, it
+// outlasts all failures. It returns nil when ctx ends, or when the cluster is promoted.
+func Follow(ctx context.Context, c Cluster, source Source, o Options) error {
+	s, err := prepare(ctx, c, source, o)
+	for err == nil && s != nil {
+		var h *hold
+		if h, err = takeHold(ctx, c, s, ring.FenceStandby); err == nil {
+			err = newApplier(h, source, o).follow(ctx)
+		}
+		if errors.Is(err, errReplaced) {
+			s, err = awaitTurn(ctx, c, o)
+		}
+	}
+	if ctx.Err() != nil {
+		return nil //nolint:nilerr // an interruption is how a follower ends
+	}
+	return err
+}
+
+// prepare checks the cluster and the source, and returns the state that the follower replaces; nil: it has nothing to do.
+func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1.FenceState, error) {
+	s, err := readState(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	if fenceOf(s).Promoted {
+		return nil, ErrPromoted
+	}
+	base, err := source.Base(ctx, time.Time{})
+	for f := (failures{say: o.Say}); err != nil && fenceOf(s).Standby() && !wrongArguments(err) && f.pause(ctx, err); {
+		base, err = source.Base(ctx, time.Time{})
+	}
+	if err == nil {
+		err = checkSource(base, s.GetClusterId(), s.GetStandby().GetProgress(), o.Target)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case fenceOf(s).Mode == ring.FencePromoting:
+		return awaitTurn(ctx, c, o)
+	case fenceOf(s).Standby():
+		return s, nil
+	}
+	return closeEmpty(ctx, c, s)
+}
+
+func wrongArguments(err error) bool {
+	return errors.Is(err, crypt.ErrWrongKey) || errors.Is(err, backup.ErrNotContinuous)
+}
+
+// closeEmpty makes an empty cluster read-only. Only then is it certain that the cluster has no keys.
+func closeEmpty(ctx context.Context, c Cluster, s *kringv1.FenceState) (*kringv1.FenceState, error) {
+	if err := checkEmpty(ctx, c); err != nil {
+		return nil, err
+	}
+	closed, _, err := closeFence(ctx, c, s)
+	if err != nil {
+		return nil, err
+	}
+	if err = checkEmpty(ctx, c); errors.Is(err, errHasKeys) && !fenceOf(s).Closed() {
+		return nil, errors.Join(err, Open(ctx, c))
+	}
+	return closed, err
+}
+
+func checkEmpty(ctx context.Context, c Cluster) error {
+	occupied, err := c.HasKeys(ctx, nil)
+	if err == nil && occupied {
+		return errHasKeys
+	}
+	return err
+}
+
+// awaitTurn waits for the end of a promotion. If that has failed, it returns the state that the follower replaces.
+func awaitTurn(ctx context.Context, c Cluster, o Options) (*kringv1.FenceState, error) {
+	said := false
+	for f := (failures{say: o.Say}); ; {
+		s, err := readState(ctx, c)
+		switch fence := fenceOf(s); {
+		case err != nil:
+		case fence.Promoted:
+			o.Say("the cluster was promoted, so the follower ends")
+			return nil, nil
+		case fence.Mode == ring.FenceStandby && fence.Holder == 0:
+			o.Say("the promotion has failed, so the follower continues")
+			return s, nil
+		case fence.Mode != ring.FencePromoting:
+			return nil, errors.New("a newer 'kring restore --follow' has taken over this standby")
+		case !said:
+			o.Say("a promotion has begun: the follower waits for its end")
+			said = true
+		}
+		if !f.pause(ctx, err) {
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+// follow applies the cuts as they come, until ctx ends or the hold is lost.
+func (a *applier) follow(ctx context.Context) error {
+	a.update(func(p *kringv1.StandbyProgress) { p.Target = backup.TargetName(a.Target) })
+	a.Say("this cluster is a standby, and follows " + a.Target)
+	ctx, stop := a.keepReporting(ctx)
+	defer stop()
+	for f := (failures{say: a.Say}); ; {
+		problem, err := a.catchUp(ctx)
+		if errors.Is(err, errReplaced) {
+			return err
+		}
+		if problem != nil {
+			problem = fmt.Errorf("%w; after 'kring backup verify', the continuous backup begins again with a backup", problem)
+		}
+		a.noteProblem(cmp.Or(err, problem))
+		if !f.pause(ctx, cmp.Or(err, problem)) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// failures paces a loop, and tells the operator of its failures once a minute.
+type failures struct {
+	say  func(string)
+	wait time.Duration // after the last failure; 0: the last round has succeeded
+	said time.Time
+}
+
+// pause waits for the next round after one that has ended with err, which may be nil. It returns false if ctx has ended.
+func (f *failures) pause(ctx context.Context, err error) bool {
+	switch {
+	case ctx.Err() != nil:
+		return false
+	case err == nil && f.wait > 0:
+		f.say("the standby advances again")
+		f.wait, f.said = 0, time.Time{}
+	case err != nil:
+		f.wait = min(max(2*f.wait, pollEvery), maxPause)
+		if time.Since(f.said) >= sayEvery {
+			f.said = time.Now()
+			f.say(fmt.Sprintf("warning: the standby cannot advance now, and tries again: %v", err))
+		}
+	}
+	return backoff.Pause(ctx, max(f.wait, pollEvery))
+}

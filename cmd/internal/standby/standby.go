@@ -1,0 +1,64 @@
+// Package standby makes a cluster follow the continuous backup of another one, promotes it, and makes a cluster read-only.
+//
+// The coordinators keep the fence, which says who may write, and the standby's progress. So this package keeps no state of its own,
+// and a command may be killed at any time. docs/internals/standby.md has the invariants.
+package standby
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
+)
+
+// Cluster is what this package needs of a cluster. rest.Backups implements it. Each call but ApplyChanges retries for a limited time.
+type Cluster interface {
+	backup.Cluster
+	ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error)
+	NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error)
+	AwaitFence(ctx context.Context, number uint64) (down []string, err error)
+	ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error
+}
+
+// Source is a continuous backup. *backup.Tail implements it.
+type Source interface {
+	Base(ctx context.Context, wanted time.Time) (*backup.Base, error)
+	Follow(ctx context.Context, from backup.Reading, visit func(*backup.Step) error) (backup.End, error)
+}
+
+// Options are the options of Follow and Promote.
+type Options struct {
+	backup.Common
+	Target  string        // the location of the source
+	Timeout time.Duration // for copies to catch up after versions were raised
+}
+
+// errReplaced means that another process has changed the fence.
+var errReplaced = errors.New("another command has taken over this cluster: see kring status")
+
+func readState(ctx context.Context, c Cluster) (*kringv1.FenceState, error) {
+	return c.NoteStandby(ctx, new(kringv1.NoteStandbyRequest))
+}
+
+func fenceOf(s *kringv1.FenceState) ring.Fence { return ringpb.ToFence(s.GetFence()) }
+
+// changeTo returns the request that replaces the fence of s.
+func changeTo(s *kringv1.FenceState, mode ring.FenceMode, holder uint64) *kringv1.ChangeFenceRequest {
+	return &kringv1.ChangeFenceRequest{Number: fenceOf(s).Number, Next: &kringv1.Fence{Mode: kringv1.Fence_Mode(mode), Holder: holder}}
+}
+
+// change sends a request of changeTo. It returns errReplaced unless the fence is then the requested one.
+func change(ctx context.Context, c Cluster, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
+	s, err := c.ChangeFence(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if f := s.GetFence(); f.GetMode() != req.GetNext().GetMode() || f.GetHolder() != req.GetNext().GetHolder() {
+		return nil, errReplaced
+	}
+	return s, nil
+}

@@ -1,0 +1,98 @@
+package coordinator
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/access"
+	"github.com/kringdb/kring/ring/ringpb"
+)
+
+// maxProgressBytes bounds the report of a standby's follower.
+const maxProgressBytes = 2 << 10
+
+// fenceServer serves the calls for read-only clusters and standbys. coordinator/state/fence.go has the rules.
+type fenceServer struct {
+	kringv1.UnimplementedFenceControlServiceServer
+	c *Coordinator
+}
+
+func (s fenceServer) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
+	return onLeader(ctx, s.c, "ChangeFence", req, s.changeFence, peer.ChangeFence)
+}
+
+func (s fenceServer) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+	return onLeader(ctx, s.c, "NoteStandby", req, s.noteStandby, peer.NoteStandby)
+}
+
+func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
+	if n := len(req.GetTokens().GetTokens()); n > access.MaxTokens {
+		return nil, kverr.Newf(kverr.BadRequest, "%d tokens, at most %d are possible", n, access.MaxTokens)
+	}
+	for _, t := range req.GetTokens().GetTokens() {
+		if err := access.Check(t); err != nil {
+			return nil, err
+		}
+	}
+	return s.decide("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}})
+}
+
+// noteStandby also proposes an empty request, so that the answer has everything that was decided before.
+func (s fenceServer) noteStandby(_ context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+	if p := req.GetProgress(); proto.Size(p) > maxProgressBytes || len(p.GetTarget()) > ring.MaxTargetNameBytes {
+		return nil, kverr.New(kverr.BadRequest, "the progress of the standby is too long")
+	}
+	return s.decide("note_standby", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteStandby{NoteStandby: req}})
+}
+
+func (s fenceServer) decide(name string, cmd *kringv1.CoordinatorCommand) (*kringv1.FenceState, error) {
+	if err := s.c.checkDeciding(); err != nil {
+		return nil, err
+	}
+	if level := s.c.mapFeed.table().Settings.Level; level < ring.FenceLevel {
+		return nil, kverr.Newf(kverr.UpgradeFirst, "read-only clusters and standbys need cluster level %d, and the level is %d", ring.FenceLevel, level)
+	}
+	if _, err := s.c.proposeRepeatable(name, cmd); err != nil {
+		return nil, err
+	}
+	settings, note := s.c.machine.fence()
+	return &kringv1.FenceState{Fence: ringpb.FromFence(settings.Fence), Standby: note, ClusterId: settings.ClusterID}, nil
+}
+
+// fence returns the settings, and the note of a standby, which must not be modified.
+func (m *machine) fence() (ring.Settings, *kringv1.StandbyNote) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.state.Table.Settings, m.state.Standby
+}
+
+// publicStandby returns the note of a standby without the names of tokens; nil: the cluster is no standby.
+func publicStandby(s *state.State) *kringv1.StandbyNote {
+	if !s.Table.Settings.Fence.Standby() {
+		return nil
+	}
+	n := s.Standby
+	return &kringv1.StandbyNote{
+		Progress: n.GetProgress(), NotedUnixMillis: n.GetNotedUnixMillis(), CurrentUnixMillis: n.GetCurrentUnixMillis(), Lost: n.GetLost(),
+	}
+}
+
+func (m *metrics) addFence(c *Coordinator) {
+	m.gauge("read_only", "1 while the cluster refuses the writes of clients: it is read-only, or a standby.", func() float64 {
+		settings, _ := c.machine.fence()
+		return flag(settings.Fence.Closed())
+	})
+	m.gauge("standby_lag_seconds", "The age of the source's newest state that this standby has; 0: the cluster is no standby.", func() float64 {
+		settings, note := c.machine.fence()
+		if !settings.Fence.Standby() {
+			return 0
+		}
+		return max(time.Since(time.UnixMilli(note.GetCurrentUnixMillis())).Seconds(), 0)
+	})
+}

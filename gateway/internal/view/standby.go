@@ -1,0 +1,21 @@
+package view
+
+import (
+	"github.com/kringdb/kring/gateway/api"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+func viewStandby(n *kringv1.StandbyNote) *api.Standby {
+	if n == nil {
+		return nil
+	}
+	p := n.GetProgress()
+	v := &api.Standby{Source: p.GetSource(), Target: p.GetTarget(), Reported: timeOf(n.GetNotedUnixMillis()), SourceReadOnly: p.GetSourceReadOnly()}
+	if p.GetApplied() != nil {
+		v.Moment = timeOf(n.GetCurrentUnixMillis())
+	}
+	if load := p.GetLoad(); load != nil {
+		v.Loaded = new(float64(load.GetDone()) / float64(max(load.GetPartitions(), 1)))
+	}
+	return v
+}

@@ -1,0 +1,109 @@
+// Package fence refuses the writes that the cluster's fence forbids, and proves that the earlier ones have ended.
+package fence
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/kringdb/kring/node/internal/wire"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// Gate admits the writes of one node. The zero value knows no fence, and admits nothing. It is safe for concurrent use.
+type Gate struct {
+	current atomic.Pointer[Pass]
+	heard   atomic.Uint64 // the highest number of a closed fence that a peer has named
+
+	mu      sync.Mutex
+	earlier []*Pass // that may still have writes
+}
+
+// Pass counts the unanswered writes that one fence has admitted.
+type Pass struct {
+	fence  ring.Fence
+	writes atomic.Int64
+}
+
+// Leave ends one admitted write. p may be nil.
+func (p *Pass) Leave() {
+	if p != nil {
+		p.writes.Add(-1)
+	}
+}
+
+var errUnknown = kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node does not know yet whether the cluster is read-only")
+
+// Set adopts the fence of a new partition map.
+func (g *Gate) Set(f ring.Fence) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	old := g.current.Load()
+	if old != nil && old.fence == f {
+		return
+	}
+	g.current.Store(&Pass{fence: f})
+	if old != nil {
+		g.earlier = slices.DeleteFunc(append(g.earlier, old), ended)
+	}
+}
+
+func ended(p *Pass) bool { return p.writes.Load() == 0 }
+
+// Hear takes the result of a peer's Tell. A handover can make a node primary before its partition map arrives. If the node was cut
+// off while the fence was closed, only its peers can tell it of that in time.
+func (g *Gate) Hear(number uint64) {
+	for old := g.heard.Load(); number > old && !g.heard.CompareAndSwap(old, number); {
+		old = g.heard.Load()
+	}
+}
+
+// Tell returns the number of the newest fence that this node has heard of, or 0 if that fence is open.
+func (g *Gate) Tell() uint64 {
+	switch p, heard := g.current.Load(), g.heard.Load(); {
+	case p == nil || heard > p.fence.Number:
+		return heard
+	case p.fence.Closed():
+		return p.fence.Number
+	}
+	return 0
+}
+
+// Enter admits a write, or returns why the node refuses it. number is Request.fence. The caller calls Leave after the answer.
+func (g *Gate) Enter(number uint64) (*Pass, *kverr.Error) {
+	for {
+		p := g.current.Load()
+		switch {
+		case p == nil:
+			return nil, wire.ErrNoMap
+		case max(number, g.heard.Load()) > p.fence.Number:
+			return nil, errUnknown
+		case number == 0 && p.fence.Closed():
+			return nil, kverr.New(kverr.ReadOnly, p.fence.Reason())
+		case number != 0 && (number != p.fence.Number || !p.fence.Standby()):
+			return nil, kverr.New(kverr.ReadOnly, "the right of this process to write into the standby has ended")
+		}
+		p.writes.Add(1)
+		if g.current.Load() == p { // so a later Set sees this write
+			return p, nil
+		}
+		p.Leave()
+	}
+}
+
+// await returns the fence once it has at least this number. If it is closed, all writes of earlier fences are then answered.
+func (g *Gate) await(ctx context.Context, number uint64) (f ring.Fence, err error) {
+	err = poll(ctx, "it does not know the fence yet, or earlier writes are still in flight", func() bool {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		p := g.current.Load()
+		if p == nil {
+			return false
+		}
+		f, g.earlier = p.fence, slices.DeleteFunc(g.earlier, ended)
+		return f.Number >= number && (!f.Closed() || len(g.earlier) == 0)
+	})
+	return f, err
+}

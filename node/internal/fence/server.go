@@ -1,0 +1,70 @@
+package fence
+
+import (
+	"context"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	patience  = time.Second // of each step of a call; the gateway then asks again
+	pollEvery = 5 * time.Millisecond
+)
+
+// Server serves AwaitFence.
+type Server struct {
+	kringv1.UnimplementedFenceServiceServer
+	Gate
+
+	CheckCluster func(context.Context) error
+	Logs         func() []replica.Status
+	Leased       func() []replica.Position // of the partitions for which the node has the lease
+}
+
+// AwaitFence implements the call of that name. An answered write may still be in a log, if its outcome was unknown. So the call
+// also waits until the logs are applied up to their present ends, and until the transactions in them are complete.
+func (s *Server) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest) (*kringv1.AwaitFenceResponse, error) {
+	if err := s.CheckCluster(ctx); err != nil {
+		return nil, err
+	}
+	f, err := s.await(ctx, req.GetNumber())
+	if err != nil {
+		return nil, kverr.ToGRPC(err)
+	}
+	ends := make(map[ring.PartitionID]replica.Status)
+	for _, log := range s.Logs() {
+		ends[log.Partition] = log
+	}
+	resp := new(kringv1.AwaitFenceResponse)
+	err = poll(ctx, "earlier writes are still in its logs", func() bool {
+		resp.Partitions = nil
+		for _, p := range s.Leased() {
+			switch end := ends[p.Partition]; {
+			case end.Epoch != p.Epoch: // the gateway asks again
+			case f.Closed() && (p.Applied < end.Last || p.Unsettled):
+				return false
+			default:
+				resp.Partitions = append(resp.Partitions, &kringv1.BackupPosition{Partition: uint32(p.Partition), Epoch: uint64(p.Epoch)})
+			}
+		}
+		return true
+	})
+	return resp, kverr.ToGRPC(err)
+}
+
+// poll waits until done returns true. After patience, it returns the reason as an error.
+func poll(ctx context.Context, reason string, done func() bool) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for !done() {
+		if !backoff.Pause(ctx, pollEvery) {
+			return kverr.New(kverr.Unavailable, reason)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,36 @@
+package ring
+
+// FenceMode says who may change the keys of a cluster.
+type FenceMode uint32
+
+// The modes of a Fence. The numbers are those of the protocol.
+const (
+	FenceOpen      FenceMode = iota // clients write
+	FenceClosing                    // nodes refuse writes, but some may not know that yet
+	FenceReadOnly                   // every node refuses writes, and all earlier ones have ended
+	FenceStandby                    // only the follower of a continuous backup writes
+	FencePromoting                  // only the promotion writes
+)
+
+// Fence is the setting that stops the writes of clients. The zero value is open.
+type Fence struct {
+	// Number rises with every change. A write into a standby carries it, so a change ends the right of every earlier writer.
+	Number   uint64
+	Holder   uint64 // random ID of the process that has set the fence
+	Mode     FenceMode
+	Promoted bool // the cluster was a standby, and never becomes one again
+}
+
+// Closed reports whether nodes refuse the writes of clients.
+func (f Fence) Closed() bool { return f.Mode != FenceOpen }
+
+// Standby reports whether the keys come from the backup of another cluster, and may show a part of a change.
+func (f Fence) Standby() bool { return f.Mode == FenceStandby || f.Mode == FencePromoting }
+
+// Reason says why a closed fence refuses the write of a client.
+func (f Fence) Reason() string {
+	if f.Standby() {
+		return "this cluster is a standby, and takes no writes: write to its source, or run 'kring restore TARGET --promote'"
+	}
+	return "this cluster is read-only: write to the cluster that has replaced it, or run 'kring readonly off'"
+}
