@@ -27,12 +27,9 @@ func (r *round) dial() *redisConn {
 
 func (c *redisConn) send(args ...string) {
 	c.round.use(strings.ToUpper(args[0]))
-	text := fmt.Sprintf("*%d\r\n", len(args))
-	for _, arg := range args {
-		text += fmt.Sprintf("$%d\r\n%s\r\n", len(arg), arg)
-	}
+	c.round.recording.note(func() { c.round.recording.redis[c] = append(c.round.recording.redis[c], args) })
 	c.round.ok(c.SetDeadline(time.Now().Add(callWithin)))
-	_, err := io.WriteString(c, text)
+	_, err := io.WriteString(c, encodeCommand(args...))
 	c.round.ok(err)
 }
 

@@ -127,6 +127,9 @@ var allCallsHTTP = &http.Client{Transport: &http.Transport{
 // open sends a request. headers are names and values in turn. The caller closes the body.
 func (r *round) open(method, path, body string, headers ...string) *http.Response {
 	r.use(routeName(method, path))
+	r.recording.note(func() {
+		r.recording.requests = append(r.recording.requests, append([]string{method, path, body}, headers...))
+	})
 	req, err := http.NewRequestWithContext(r.ctx, method, r.base()+path, strings.NewReader(body))
 	r.ok(err)
 	req.Header.Set("Request-Timeout", callWithin.String())
@@ -194,6 +197,7 @@ func (r *round) execute(code int, input, name string, args ...string) string {
 // try runs a command. Its name may have several words.
 func (r *round) try(input, name string, args ...string) (code int, output, errorOutput string) {
 	r.use("kring " + name)
+	r.recording.note(func() { r.recording.commands = append(r.recording.commands, append([]string{input, name}, args...)) })
 	c := exec.CommandContext(r.ctx, r.kring, append(strings.Fields(name), args...)...)
 	var stdout, stderr bytes.Buffer
 	c.Stdin, c.Stdout, c.Stderr, c.Dir = strings.NewReader(input), &stdout, &stderr, r.dir

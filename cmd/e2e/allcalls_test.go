@@ -51,7 +51,8 @@ var leftOut = map[string]string{
 	"kring node":            "it starts a member", "kring gateway": "likewise", "kring dev": "likewise",
 	"kring coordinator add": "it changes the coordinators", "kring coordinator re": "likewise", "kring coordinator accept": "likewise",
 	"kring certs": "it calls no cluster", "kring completion": "likewise", "kring kubernetes": "it calls Kubernetes",
-	"kring bench": "it measures with calls that the scenes make",
+	"kring bench":    "it measures with calls that the scenes make",
+	"kring readonly": "it would stop all scenes; see TestAllCallsChangeNothingIfReadOnly",
 }
 
 // finding is a round that has failed.
@@ -69,6 +70,8 @@ type allCalls struct {
 	client     *client.Client
 	bank       bank
 	rebalance  sync.Mutex // of a scene that needs the settings of kring rebalance as it has set them
+	recording  *recording // nil: the calls are not recorded
+	keepsKeys  bool       // a round does not delete its keys
 
 	mu       sync.Mutex
 	used     map[string]bool // names of the calls that were made
@@ -147,8 +150,10 @@ func (a *allCalls) play(ctx context.Context, name string, number int, scene func
 		}
 	}()
 	scene(r)
-	_, err := a.client.DeletePrefix(ctx, []byte(r.prefix), nil)
-	r.ok(err)
+	if !a.keepsKeys {
+		_, err := a.client.DeletePrefix(ctx, []byte(r.prefix), nil)
+		r.ok(err)
+	}
 	return nil
 }
 

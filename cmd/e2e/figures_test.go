@@ -62,6 +62,7 @@ func TestFigures(t *testing.T) {
 		{"BackupTargets", figureBackupTargets},
 		{"BackupStream", figureBackupStream},
 		{"BackupPeers", figureBackupPeers},
+		{"Standby", figureStandby},
 		{"Ailments", func(t *testing.T) { figureAilments(t, "ailments", 3) }},
 		{"FiveAiling", func(t *testing.T) { figureAilments(t, "ailments-five", 5) }},
 		{"EtcdAiling", figureEtcdAilments},
