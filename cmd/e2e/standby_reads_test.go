@@ -38,6 +38,13 @@ func TestStandbyReadsAndGaps(t *testing.T) {
 	require.ErrorIs(t, err, client.ErrReadOnly)
 	require.ErrorContains(t, at.Set(ctx, "k", "v", 0).Err(), "READONLY this cluster is a standby")
 	require.ErrorContains(t, at.BLPop(ctx, 0, "empty").Err(), "READONLY")
+	require.ErrorContains(t, at.LPop(ctx, "empty").Err(), "READONLY", "although it would change nothing")
+	pipeline := at.Pipeline()
+	write, read := pipeline.Incr(ctx, "k"), pipeline.Eval(ctx, "return redis.call('exists', KEYS[1])", []string{"tree"})
+	_, err = pipeline.Exec(ctx)
+	require.ErrorIs(t, err, write.Err())
+	require.ErrorContains(t, err, "READONLY")
+	require.EqualValues(t, 1, read.Val(), "a script that only reads")
 	p.standby.fails(t, "--promote' (409 read_only)", "put", "k", "v")
 	p.standby.fails(t, "is a standby", "readonly", "off")
 	scanned := 0

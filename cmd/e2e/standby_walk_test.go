@@ -65,6 +65,9 @@ func TestStandbyStories(t *testing.T) {
 	env := append(serveBackupsBucket(t), "HOME="+dir, "PATH="+filepath.Dir(kring)+":/usr/bin:/bin")
 	commands, examples := blocks(t, "docs/standby.md", "sh"), blocks(t, "docs/standby.md", "console")
 	require.Len(t, examples, 4)
+	for i := range examples {
+		examples[i] = strings.ReplaceAll(examples[i], "names: root", "names: dev") // the administrator of kring dev
+	}
 
 	eu, us := startRegion(t, dir, env, "8"), startRegion(t, dir, env, "5")
 	eu.run(`kring backup keygen backup.key > backup.pub

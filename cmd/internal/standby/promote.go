@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -61,10 +62,13 @@ func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*
 func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Source, o PromoteOptions) (*kringv1.FenceState, error) {
 	if !o.Abandon { // a wrong argument must not stop the follower
 		base, err := source.Base(ctx, time.Time{})
-		if err != nil {
-			return nil, fmt.Errorf("%w\nIf the target is lost, --abandon promotes the cluster with the keys that it has", err)
+		switch {
+		case err == nil:
+			err = checkSource(base, s.GetClusterId(), s.GetStandby().GetProgress(), o.Target)
+		case !errors.Is(err, crypt.ErrWrongKey):
+			err = fmt.Errorf("%w\nIf TARGET is right but lost, --abandon promotes the cluster with the keys that it has", err)
 		}
-		if err := checkSource(base, s.GetClusterId(), s.GetStandby().GetProgress(), o.Target); err != nil {
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -104,6 +108,9 @@ func (a *applier) finish(parent context.Context, lossless bool) error {
 	for try := 1; err != nil && ctx.Err() == nil && !errors.Is(err, errReplaced) && try < promotionTries; try++ {
 		a.Say(fmt.Sprintf("trying again: %v", err))
 		problem, err = a.catchUp(ctx)
+	}
+	if errors.Is(err, backup.ErrDamaged) {
+		err = fmt.Errorf("%w\nIf that cannot be mended, --abandon promotes the cluster with the keys that it has", err)
 	}
 	if err != nil {
 		return err

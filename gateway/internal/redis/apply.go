@@ -6,6 +6,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -39,6 +40,10 @@ func (at *attempt) tooManyKeys() error { return tooManyKeys(at.keyLimit) }
 func (at *attempt) apply(o operation, ready *string) (result command.Result, err error) {
 	if at.ctx.Err() != nil { // a long MULTI on large collections can take any time
 		return result, at.outOfTime(at.tookTooLong())
+	}
+	// The nodes would refuse only a change. But a worker that polls an empty queue must learn of a switch too.
+	if f := at.Client.Fence(); f.Closed() && o.spec.Writes() {
+		return result, kverr.New(kverr.ReadOnly, f.Reason())
 	}
 	if err := at.fetch(o.uses); err != nil {
 		return result, err
