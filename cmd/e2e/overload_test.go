@@ -196,10 +196,11 @@ func (a *application) requireSuccess(who string) {
 
 func (a *application) p99() time.Duration { return a.latencies[(len(a.latencies)-1)*99/100] }
 
-// patient runs callers that wait for their answers. Gigabytes can take longer than a request waits by default.
+// patient runs callers that wait for their answers. Their queue can stand longer than a request waits by default: with gigabytes,
+// or on a busy machine. Then they declare their timeout.
 func (c *cell) patient(callers, rounds int, length time.Duration) {
 	a := c.application("patient", 2*time.Minute)
-	a.declared = len(c.value) > 100
+	a.declared = len(c.value) > 100 || !c.idle
 	for range rounds {
 		loop(callers, length, a.put)
 	}
