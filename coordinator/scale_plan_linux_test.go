@@ -251,7 +251,7 @@ func leastOf(runs int, f func()) cost {
 // record adds a row to the table of plans in bench/results/scale.md.
 func (c cost) record(t *testing.T, name, copies string) {
 	t.Helper()
-	sheet.New("scale", "plan after", "ms", "ms of CPU", "allocations", "MiB allocated", "copies to make").Row(t, name,
+	sheet.New("scale", "plan after", "ms", "ms of CPU", "allocations", "MiB allocated", "copies to make", "goal met").Row(t, name,
 		fmt.Sprintf("%.1f", c.wall.Seconds()*1e3), fmt.Sprintf("%.1f", c.cpu.Seconds()*1e3), fmt.Sprint(c.mallocs),
-		fmt.Sprintf("%.1f", float64(c.bytes)/(1<<20)), copies)
+		fmt.Sprintf("%.1f", float64(c.bytes)/(1<<20)), copies, sheet.Met(c.cpu < scaleGoal))
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/kringdb/kring/internal/sheet"
 	"github.com/kringdb/kring/internal/table"
 )
 
@@ -88,14 +89,10 @@ func (c *Comparison) ratioText(notes []string) string {
 }
 
 func (c *Comparison) metText() string {
-	switch {
-	case c.Ratio == nil || c.Goal == "-":
+	if c.Ratio == nil || c.Goal == "-" {
 		return "-"
-	case c.Met:
-		return "yes"
-	default:
-		return "no"
 	}
+	return sheet.Met(c.Met)
 }
 
 // note describes the differences between the guarantees, or returns "" if there are none.

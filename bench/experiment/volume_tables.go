@@ -3,9 +3,11 @@ package experiment
 import (
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/sheet"
 	"github.com/kringdb/kring/internal/table"
 )
 
@@ -62,25 +64,26 @@ var volumeRows = []struct {
 	digits int
 	of     func(*VolumeFigures) float64
 	ratio  bool
-	goal   string
+	// The goal bounds the ratio, or else the figure of each volume. 0: no bound.
+	least, most float64
 }{
-	{"load: values/s", 0, func(f *VolumeFigures) float64 { return f.Load.PerSecond }, true, "ratio ≥ 0.67"},
-	{"load: disk bytes a byte", 2, func(f *VolumeFigures) float64 { return f.Load.Disk }, false, "≤ 2.5"},
-	{"load: CPU s a GB", 1, func(f *VolumeFigures) float64 { return f.Load.CPU }, true, "-"},
-	{"load: peak memory, MiB", 0, func(f *VolumeFigures) float64 { return float64(f.Load.Memory >> 20) }, true, "ratio ≤ 1.5"},
-	{"GET: operations/s", 0, func(f *VolumeFigures) float64 { return f.Get.Throughput }, true, "-"},
-	{"GET: p99, ms", 2, func(f *VolumeFigures) float64 { return f.Get.P99 / 1e3 }, true, "ratio ≤ 1.5"},
-	{"restart after a kill, s", 1, func(f *VolumeFigures) float64 { return f.RestartSeconds }, true, "ratio ≤ 1.5"},
-	{"overwrite: values/s", 0, func(f *VolumeFigures) float64 { return f.Overwrite.PerSecond }, true, "-"},
-	{"overwrite: disk bytes a byte", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Disk }, false, "≤ 2.5"},
-	{"overwritten: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Space.Data }, false, "≤ 1.5"},
-	{"overwritten: seconds until then", 0, func(f *VolumeFigures) float64 { return f.Overwrite.Space.Seconds }, false, "≤ 600"},
-	{"90% deleted: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Deleted.Data }, false, "≤ 1.5"},
-	{"90% deleted: seconds until then", 0, func(f *VolumeFigures) float64 { return f.Deleted.Seconds }, false, "≤ 600"},
-	{"log, MiB", 0, func(f *VolumeFigures) float64 { return float64(f.Deleted.LogBytes >> 20) }, false, "-"},
-	{"load average after the load", 1, func(f *VolumeFigures) float64 { return f.Load.LoadAverage }, false, "-"},
-	{"load average after the reads", 1, func(f *VolumeFigures) float64 { return f.GetLoadAverage }, false, "-"},
-	{"load average after the overwrite", 1, func(f *VolumeFigures) float64 { return f.Overwrite.LoadAverage }, false, "-"},
+	{"load: values/s", 0, func(f *VolumeFigures) float64 { return f.Load.PerSecond }, true, 0.67, 0},
+	{"load: disk bytes a byte", 2, func(f *VolumeFigures) float64 { return f.Load.Disk }, false, 0, 2.5},
+	{"load: CPU s a GB", 1, func(f *VolumeFigures) float64 { return f.Load.CPU }, true, 0, 0},
+	{"load: peak memory, MiB", 0, func(f *VolumeFigures) float64 { return float64(f.Load.Memory >> 20) }, true, 0, 1.5},
+	{"GET: operations/s", 0, func(f *VolumeFigures) float64 { return f.Get.Throughput }, true, 0, 0},
+	{"GET: p99, ms", 2, func(f *VolumeFigures) float64 { return f.Get.P99 / 1e3 }, true, 0, 1.5},
+	{"restart after a kill, s", 1, func(f *VolumeFigures) float64 { return f.RestartSeconds }, true, 0, 1.5},
+	{"overwrite: values/s", 0, func(f *VolumeFigures) float64 { return f.Overwrite.PerSecond }, true, 0, 0},
+	{"overwrite: disk bytes a byte", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Disk }, false, 0, 2.5},
+	{"overwritten: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Space.Data }, false, 0, 1.5},
+	{"overwritten: seconds until then", 0, func(f *VolumeFigures) float64 { return f.Overwrite.Space.Seconds }, false, 0, 600},
+	{"90% deleted: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Deleted.Data }, false, 0, 1.5},
+	{"90% deleted: seconds until then", 0, func(f *VolumeFigures) float64 { return f.Deleted.Seconds }, false, 0, 600},
+	{"log, MiB", 0, func(f *VolumeFigures) float64 { return float64(f.Deleted.LogBytes >> 20) }, false, 0, 0},
+	{"load average after the load", 1, func(f *VolumeFigures) float64 { return f.Load.LoadAverage }, false, 0, 0},
+	{"load average after the reads", 1, func(f *VolumeFigures) float64 { return f.GetLoadAverage }, false, 0, 0},
+	{"load average after the overwrite", 1, func(f *VolumeFigures) float64 { return f.Overwrite.LoadAverage }, false, 0, 0},
 }
 
 func (r *Volume) tables() []table.Table {
@@ -88,19 +91,36 @@ func (r *Volume) tables() []table.Table {
 	for i := range r.Volumes {
 		t.Header = append(t.Header, gigabytes(r.Volumes[i].Bytes))
 	}
-	t.Header = append(t.Header, "ratio", "goal")
+	t.Header = append(t.Header, "ratio", "goal", "met")
 	for _, row := range volumeRows {
-		cells, ratio := []string{row.title}, "-"
+		cells, ratio, judged := []string{row.title}, "-", []float64(nil)
 		for i := range r.Volumes {
 			figure, first := row.of(&r.Volumes[i]), row.of(&r.Volumes[0])
 			cells = append(cells, fmt.Sprintf("%.*f", row.digits, figure))
 			if row.ratio && i > 0 && first > 0 {
-				ratio = fmt.Sprintf("%.2f", figure/first)
+				ratio, judged = fmt.Sprintf("%.2f", figure/first), []float64{figure / first}
+			} else if !row.ratio {
+				judged = append(judged, figure)
 			}
 		}
-		t.Rows = append(t.Rows, append(cells, ratio, row.goal))
+		goal, met := judge(judged, row.least, row.most)
+		if row.ratio && goal != "-" {
+			goal = "ratio " + goal
+		}
+		t.Rows = append(t.Rows, append(cells, ratio, goal, met))
 	}
 	return []table.Table{t}
+}
+
+// judge returns the cells for a goal, and for whether all figures meet it.
+func judge(figures []float64, least, most float64) (goal, met string) {
+	switch {
+	case len(figures) > 0 && least > 0:
+		return fmt.Sprintf("≥ %g", least), sheet.Met(slices.Min(figures) >= least)
+	case len(figures) > 0 && most > 0:
+		return fmt.Sprintf("≤ %g", most), sheet.Met(slices.Max(figures) <= most)
+	}
+	return "-", "-"
 }
 
 // WriteMarkdown writes the table for a page. command is the command that measured it.

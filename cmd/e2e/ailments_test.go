@@ -197,7 +197,7 @@ func met(t *testing.T, yes bool) string {
 	if !yes && os.Getenv("KRING_FIGURES_CHECK") != "" {
 		t.Error("the goal is missed")
 	}
-	return map[bool]string{true: "yes", false: "no"}[yes]
+	return sheet.Met(yes)
 }
 
 // figureAilments makes n3 ill, and in the end kills n1 too.

@@ -27,6 +27,7 @@ func figureBackupLive(t *testing.T) {
 	from.fill(t, keys)
 	tr := newTraffic(t, b, 5000)
 	stop, writers := tr.start(t, float64(rate)), startChains(t, from.rest[0], 300*time.Millisecond)
+	p99s := map[string][]float64{}
 	during := func(name string, do func()) time.Duration {
 		tr.next()
 		do()
@@ -34,7 +35,7 @@ func figureBackupLive(t *testing.T) {
 		failed, _ := tr.failures(p, tr.load.Counts())
 		out.column(name, measured("time", "%v", rounded(p.ended.Sub(p.began))), measured("p50", "%v", rounded10(p.quantile(50))),
 			measured("p99", "%v", rounded10(p.quantile(99))), measured("failed", "%d", failed), measured("load average", "%s", loadAverage()))
-		t.Logf("%s: p50 %v, p99 %v, load %s", name, p.quantile(50), p.quantile(99), loadAverage())
+		p99s[name] = append(p99s[name], p.quantile(99).Seconds())
 		return p.ended.Sub(p.began)
 	}
 	calm := func() { letPass(t, setting(t, "KRING_FIGURES_CALM", 20*time.Second, time.ParseDuration)) }
@@ -47,6 +48,7 @@ func figureBackupLive(t *testing.T) {
 		})
 	}
 	during("calm", calm)
+	atMost(t, out.name, "p99 during a backup, relative to a calm period", median(p99s["backup"])/median(p99s["calm"]), 2)
 	during("restore of 100,000 keys", func() { from.ok(t, "restore", dir, "--prefix", "users/000", "--to-prefix", "old/") })
 	before := writers.lengths()
 	took := during("backup and kill", func() {

@@ -38,12 +38,14 @@ func figureBackupStream(t *testing.T) {
 		require.NoError(t, err)
 		return result
 	}
+	p99s, oldest := map[string][]float64{}, time.Duration(0)
 	measure := func(name string, watch func(context.Context) string) {
 		ctx, cancel := context.WithCancel(t.Context())
 		age := make(chan string)
 		go func() { age <- watch(ctx) }()
 		steady := run(bench.Pace{Rate: float64(rate)}, length)
 		cancel()
+		p99s[name] = append(p99s[name], steady.Latency.P99)
 		out.column(name, measured("p50", "%.2fms", steady.Latency.P50/1000), measured("p99", "%.2fms", steady.Latency.P99/1000),
 			measured("age of the newest saved moment, p99", "%s", <-age),
 			measured("writes a second", "%.0f", run(bench.Pace{Workers: callers}, length/2).Throughput), measured("load average", "%s", loadAverage()))
@@ -58,18 +60,21 @@ func figureBackupStream(t *testing.T) {
 			newest := newestMoment(t, dir)
 			return newest.After(began) && time.Since(newest) < time.Second
 		})
-		measure("stream", func(ctx context.Context) string {
+		measure("with", func(ctx context.Context) string {
 			var ages []time.Duration
 			for backoff.Pause(ctx, 50*time.Millisecond) {
 				ages = append(ages, time.Since(newestMoment(t, dir)))
 			}
 			slices.Sort(ages)
+			oldest = max(oldest, ages[len(ages)*99/100])
 			return ages[len(ages)*99/100].Round(10 * time.Millisecond).String()
 		})
 		require.NoError(t, stream.Process.Signal(os.Interrupt))
 		_, err := wait()
 		require.NoError(t, err)
 	}
+	atMost(t, out.name, "p99 of writes, relative to none", median(p99s["with"])/median(p99s["without"]), 1.25)
+	atMost(t, out.name, "age of the newest saved moment in seconds, p99", oldest.Seconds(), 3)
 }
 
 // newestMoment returns the moment of the newest complete segment in a directory. It costs less than kring backup list.

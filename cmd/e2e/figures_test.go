@@ -50,6 +50,8 @@ func TestFigures(t *testing.T) {
 		{"Increments", figureIncrements},
 		{"Rebalance", figureRebalance},
 		{"Guard", figureGuard},
+		{"MoveCost", figureMoveCost},
+		{"Join", figureJoin},
 		{"Absence", figureAbsence},
 		{"Zones", figureZones},
 		{"Watch", figureWatch},
@@ -72,7 +74,7 @@ func TestFigures(t *testing.T) {
 	}
 }
 
-var failureTable = sheet.New("failures", "fault", "result", "goal")
+var failureTable = sheet.New("failures", "fault", "result", "goal", "met")
 
 func setting[T any](t *testing.T, name string, standard T, parse func(string) (T, error)) T {
 	t.Helper()
@@ -136,8 +138,8 @@ func logCounts(t *testing.T, c faults.Counts) {
 	t.Logf("%d writes acknowledged, %d of unknown outcome; errors %v %v", c.Acknowledged(), c.Unknown(), c.Errors, c.Samples)
 }
 
-// figureGaps stops or kills each node in turn and measures the gaps.
-func figureGaps(t *testing.T, what, goal string, of probing, end func(b *breakable, id string) error) {
+// figureGaps stops or kills each node in turn and measures the gaps. usual and worst are the goals for the median and for all; 0: none.
+func figureGaps(t *testing.T, what string, usual, worst time.Duration, of probing, end func(b *breakable, id string) error) {
 	b, p := startProbed(t, isolation{}, of)
 	times := setting(t, "KRING_FIGURES_TIMES", 20, strconv.Atoi)
 	var longest []time.Duration
@@ -159,8 +161,15 @@ func figureGaps(t *testing.T, what, goal string, of probing, end func(b *breakab
 		b.waitHealthy(t)
 	}
 	slices.Sort(longest)
+	goal, reached := "-", "-"
+	if usual > 0 {
+		goal, reached = fmt.Sprint("median ", usual), met(t, longest[times/2] <= usual && (worst == 0 || longest[times-1] <= worst))
+	}
+	if worst > 0 {
+		goal += fmt.Sprint(", worst ", worst)
+	}
 	failureTable.Row(t, fmt.Sprintf("%s, %d times", what, times), fmt.Sprintf("longest gap of any of %d keys: median %v, worst %v; %d requests failed", of.keys,
-		longest[len(longest)/2].Round(time.Millisecond), longest[len(longest)-1].Round(time.Millisecond), failedSince(first, p.Counts())), goal)
+		longest[len(longest)/2].Round(time.Millisecond), longest[len(longest)-1].Round(time.Millisecond), failedSince(first, p.Counts())), goal, reached)
 }
 
 func failedSince(before, after faults.Counts) (failed uint64) {
@@ -181,15 +190,15 @@ func errorsSince(before, after faults.Counts) map[string]uint64 {
 }
 
 func figureKill(t *testing.T) {
-	figureGaps(t, "`kill -9` of a node", "median 1.5 s, worst 3 s", many, func(b *breakable, id string) error { return b.Kill(id) })
+	figureGaps(t, "`kill -9` of a node", 1500*time.Millisecond, 3*time.Second, many, func(b *breakable, id string) error { return b.Kill(id) })
 }
 
 func figureStop(t *testing.T) {
-	figureGaps(t, "clean stop of a node", "median 100 ms", often, func(b *breakable, id string) error { return b.Stop(id) })
+	figureGaps(t, "clean stop of a node", 100*time.Millisecond, 0, often, func(b *breakable, id string) error { return b.Stop(id) })
 }
 
 func figureFullLoad(t *testing.T) {
-	figureGaps(t, "clean stop of a node under full load", "", full, func(b *breakable, id string) error { return b.Stop(id) })
+	figureGaps(t, "clean stop of a node under full load", 0, 0, full, func(b *breakable, id string) error { return b.Stop(id) })
 }
 
 func figureNoCoordinators(t *testing.T) {
@@ -204,7 +213,8 @@ func figureNoCoordinators(t *testing.T) {
 	after := p.Counts()
 	g := m.End()
 	failureTable.Row(t, fmt.Sprintf("no coordinators for %.0f s", away.Seconds()), fmt.Sprintf("%d writes acknowledged, longest gap %v; %d requests failed",
-		after.Acknowledged()-before.Acknowledged(), g.Longest.Round(time.Millisecond), failedSince(before, after)), "none fails")
+		after.Acknowledged()-before.Acknowledged(), g.Longest.Round(time.Millisecond), failedSince(before, after)), "none fails",
+		met(t, failedSince(before, after) == 0))
 	for _, id := range b.control.Coordinators() {
 		require.NoError(t, b.Start(id))
 	}
@@ -278,7 +288,7 @@ func figureReturn(t *testing.T) {
 	sent := bytes() - before
 	failureTable.Row(t, fmt.Sprintf("a node with %s returns after %.0f s", mib(float64(held)), away.Seconds()),
 		fmt.Sprintf("in sync after %v; it receives %s, of which %s are its usual traffic", rounded(took), mib(float64(sent)),
-			mib(float64(usual)*took.Seconds())), "no full copy")
+			mib(float64(usual)*took.Seconds())), "no full copy", met(t, sent < held/2))
 	logMetrics(t, b, id)
 }
 

@@ -2,10 +2,7 @@ package e2e
 
 import (
 	"fmt"
-	"os/exec"
-	"regexp"
 	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,7 +18,7 @@ const (
 )
 
 // figureGuard measures how a sixth node joins a new cluster. There are three cases: under load on a narrow link with the
-// guard, the same without it, and without load or limits. It also measures a plain copy for comparison. It needs root.
+// guard, the same without it, and without load or limits. It needs root.
 func figureGuard(t *testing.T) {
 	require.NoError(t, netns.Possible())
 	out := newFigures("guard", "a sixth node joins, with and without the guard")
@@ -59,7 +56,6 @@ func figureGuard(t *testing.T) {
 		none := slices.Repeat([]measure{{value: "–"}}, len(o.latencies()))
 		out.column("no load, guard off, no limit", slices.Concat(none, o.pace())...)
 	})
-	plainCopy(t, out)
 }
 
 func (r *rebalancing) sixth() change {
@@ -90,23 +86,4 @@ func (o *outcome) pace() []measure {
 		measured("bytes a second", "%s", mib(in/o.tally.took().Seconds())),
 		measured("copies in transfer, at most", "%d", o.tally.most),
 	}
-}
-
-var benchmarked = regexp.MustCompile(`([0-9.]+) (move-MiB/s|copy-MiB/s|move/copy)`)
-
-// plainCopy runs the benchmark that compares a move with a plain copy. The plain copy reads from Pebble, uses one gRPC
-// stream, and writes and syncs a file.
-func plainCopy(t *testing.T, out *figures) {
-	t.Helper()
-	command := exec.CommandContext(t.Context(), "go", "test", "github.com/kringdb/kring/node", "-run", "^$", "-bench", "Move$", "-benchtime", "3x")
-	text, err := command.CombinedOutput()
-	require.NoError(t, err, "%s", text)
-	found := map[string]float64{}
-	for _, m := range benchmarked.FindAllStringSubmatch(string(text), -1) {
-		found[m[2]], err = strconv.ParseFloat(m[1], 64)
-		require.NoError(t, err)
-	}
-	require.Len(t, found, 3, "%s", text)
-	out.conditions = append(out.conditions, fmt.Sprintf("in the node package's benchmark, a move has %.0f MiB/s and a plain copy %.0f MiB/s, "+
-		"a ratio of %.2f", found["move-MiB/s"], found["copy-MiB/s"], found["move/copy"]))
 }

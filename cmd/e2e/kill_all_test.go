@@ -47,7 +47,8 @@ func figureKillAll(t *testing.T) {
 	}
 	require.NoError(t, probe.Stop(t.Context()), "every acknowledged write is there")
 	failureTable.Row(t, fmt.Sprintf("`kill -9` of all three nodes under full load, %d times", rounds),
-		fmt.Sprintf("every key takes writes %v to %v after the start", slices.Min(took), slices.Max(took)), fmt.Sprintf("%.0f s", goal.Seconds()))
+		fmt.Sprintf("every key takes writes %v to %v after the start", slices.Min(took), slices.Max(took)), fmt.Sprintf("%.0f s", goal.Seconds()),
+		met(t, slices.Max(took) < goal))
 	for _, d := range took {
 		require.Less(t, d, goal)
 	}

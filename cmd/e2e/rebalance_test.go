@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -194,20 +195,23 @@ func (r *rebalancing) progress(name string) (stop func()) {
 	return func() { close(done); logging.Wait() }
 }
 
+// slowdown returns the p99 during the moves, relative to the same nodes without moves.
+func (o *outcome) slowdown() float64 {
+	return float64(o.moves.quantile(99)) / float64(cmp.Or(o.after, o.calm).quantile(99))
+}
+
 // latencies returns the latencies of a step as measures.
 func (o *outcome) latencies() []measure {
-	moves, without := o.moves.quantile(99), o.calm.quantile(99)
-	after := "-"
+	moves, after := o.moves.quantile(99), "-"
 	if o.after != nil {
-		without = o.after.quantile(99)
-		after = rounded10(without).String()
+		after = rounded10(o.after.quantile(99)).String()
 	}
 	return []measure{
 		measured("requests", "%d", o.calm.latency.TotalCount()+o.moves.latency.TotalCount()),
 		measured("failed requests", "%d", o.failed),
 		measured("p50 before, during", "%v, %v", rounded10(o.calm.quantile(50)), rounded10(o.moves.quantile(50))),
 		measured("p99 before, during, after", "%v, %v, %s", rounded10(o.calm.quantile(99)), rounded10(moves), after),
-		measured("p99 during the moves, relative to the same nodes without moves", "%.2f", float64(moves)/float64(without)),
+		measured("p99 during the moves, relative to the same nodes without moves", "%.2f", o.slowdown()),
 	}
 }
 
@@ -263,6 +267,7 @@ func (r *rebalancing) step(c change) {
 		measured("copies, most loaded node relative to the mean", "%.3f", copies),
 		measured("primaries, the same", "%.3f", primaries),
 	)...)
+	atMost(t, r.out.name, c.name+": p99 during the moves, relative to none", o.slowdown(), 2)
 	t.Logf("%s: took %v, %d requests failed", c.name, rounded(o.took), o.failed)
 	require.Empty(t, o.tally.early, c.name)
 	r.requireNoFailure(&o, c.name)

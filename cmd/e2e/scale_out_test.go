@@ -100,6 +100,8 @@ func figureScaleOut(t *testing.T) {
 			})...)
 		}
 	}
+	scaling := median(rates[cell{layouts[4], "put"}]) / median(rates[cell{layouts[0], "put"}]) / 4
+	sheet.Goal(t, "scale-out", "PUT at 12 nodes in groups, of perfect scaling", fmt.Sprintf("%.0f%%", 100*scaling), "≥ 85%", scaling >= 0.85)
 	out = sheet.New("scale-out-repair", "nodes", "groups of", "seconds to re-replicate a node")
 	for _, l := range layouts[len(layouts)-2:] {
 		out.Row(t, append(l.cells(), fmt.Sprintf("%.1f", median(repairs[l])))...)

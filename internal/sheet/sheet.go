@@ -111,9 +111,15 @@ func Read(from io.Reader) (Sheet, error) {
 // Markdown returns a paragraph with the sentence taken and the notes, and then the tables.
 func (s Sheet) Markdown(taken string) string {
 	text := strings.Join(append([]string{taken}, s.Notes...), "\n") + "\n"
+	var goals string // follow the figures from which they come
 	for _, t := range s.Tables {
-		text += "\n" + t.Markdown()
+		if slices.Equal(t.Header, goalHeader) {
+			goals = "\n" + t.Markdown()
+		} else {
+			text += "\n" + t.Markdown()
+		}
 	}
+	text += goals
 	return text
 }
 

@@ -2,12 +2,14 @@
 //
 //	publish sheets DIR TAKEN   each sheet in DIR, after the sentence TAKEN, into its place in bench/results
 //	publish strain DIR         the README's table of what users see under strain, from the figures in DIR
+//	publish missed             prints each goal that a page in bench/results misses
 package main
 
 import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,12 +19,14 @@ import (
 )
 
 func main() {
-	err := errors.New("usage: publish sheets DIR TAKEN, or publish strain DIR")
+	err := errors.New("usage: publish sheets DIR TAKEN, publish strain DIR, or publish missed")
 	switch args := os.Args[1:]; {
 	case len(args) == 3 && args[0] == "sheets":
 		err = publishSheets(args[1], args[2], "bench/results")
 	case len(args) == 2 && args[0] == "strain":
 		err = publishStrain(args[1], ".")
+	case len(args) == 1 && args[0] == "missed":
+		err = printMissed(os.Stdout, "bench/results")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -61,6 +65,25 @@ func readSheet(dir, name string) (sheet.Sheet, error) {
 		return s, fmt.Errorf("the sheet %s: %w", name, err)
 	}
 	return s, nil
+}
+
+func printMissed(w io.Writer, pages string) error {
+	files, err := filepath.Glob(filepath.Join(pages, "*.md"))
+	if err != nil {
+		return err
+	}
+	var missed []string
+	for _, file := range files {
+		page, err := os.ReadFile(file)
+		if err != nil {
+			return err
+		}
+		for _, row := range sheet.Missed(string(page)) {
+			missed = append(missed, "  "+filepath.Base(file)+": "+row+"\n")
+		}
+	}
+	_, err = fmt.Fprintf(w, "Missed goals: %d\n%s", len(missed), strings.Join(missed, ""))
+	return err
 }
 
 // place replaces a place in the page of a directory that has it.

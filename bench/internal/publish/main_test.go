@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -25,6 +26,18 @@ func TestASheetReplacesOnlyItsPlace(t *testing.T) {
 
 	sheet.New("lost", "a").Row(t, "1")
 	require.ErrorContains(t, publishSheets(dir, "Today.", pages), "<!-- lost: begin -->")
+}
+
+func TestAMissedGoalIsPrinted(t *testing.T) {
+	dir, pages := t.TempDir(), t.TempDir()
+	t.Setenv(sheet.DirVariable, dir)
+	require.NoError(t, os.WriteFile(filepath.Join(pages, "moves.md"), []byte("<!-- join: begin -->\n<!-- join: end -->\n"), 0o600))
+	sheet.Goal(t, "join", "p50", "1.1", "≤ 1.5", true)
+	sheet.Goal(t, "join", "p99", "1.6", "≤ 1.5", false)
+	require.NoError(t, publishSheets(dir, "Today.", pages))
+	var out strings.Builder
+	require.NoError(t, printMissed(&out, pages))
+	require.Equal(t, "Missed goals: 1\n  moves.md: figure: p99; result: 1.6; goal: ≤ 1.5\n", out.String())
 }
 
 func TestStrainNeedsEveryFigure(t *testing.T) {

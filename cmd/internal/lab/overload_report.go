@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/experiment"
+	"github.com/kringdb/kring/internal/sheet"
 	"github.com/kringdb/kring/internal/table"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -57,19 +58,27 @@ func (s *overloadSystem) sentence() string {
 		"At most %.1f%% of the writes have an unknown outcome.", s.Title, 100*least/s.Capacity, p99, 100*unknown)
 }
 
+// met returns the cell that says whether Kring meets its goal in an overload.
+func (s *overloadSystem) met(step overloadStep) string {
+	if step.Times <= 1 || !strings.HasPrefix(s.Title, "Kring") {
+		return "-"
+	}
+	return sheet.Met(step.Succeeded >= 0.7*s.Capacity && step.Unknown < 0.01 && step.P99 < 500)
+}
+
 func (r *overloadReport) WriteText(w io.Writer) error { return r.WriteMarkdown(w, "") }
 
 func (r *overloadReport) WriteMarkdown(w io.Writer, _ string) error {
 	var sentences strings.Builder
-	t := table.Table{Header: []string{"system", "offered", "sent a second", "succeed a second", "of 64 callers", "p99 ms", "refused", "outcome unknown"}}
+	t := table.Table{Header: []string{"system", "offered", "sent a second", "succeed a second", "of 64 callers", "p99 ms", "refused", "outcome unknown", "goal met"}}
 	whole := func(v float64) string { return fmt.Sprintf("%.0f", v) }
 	for _, s := range r.Systems {
 		fmt.Fprintf(&sentences, "- %s\n", s.sentence())
-		t.Rows = append(t.Rows, []string{s.Title + " (" + s.Version + ")", fmt.Sprint(overloadCallers, " callers"), "", whole(s.Capacity), "100%", "", "", ""})
+		t.Rows = append(t.Rows, []string{s.Title + " (" + s.Version + ")", fmt.Sprint(overloadCallers, " callers"), "", whole(s.Capacity), "100%", "", "", "", ""})
 		for _, step := range s.Steps {
 			t.Rows = append(t.Rows, []string{
 				"", fmt.Sprintf("%g ×", step.Times), whole(step.Sent), whole(step.Succeeded), whole(100*step.Succeeded/s.Capacity) + "%", whole(step.P99),
-				fmt.Sprintf("%.1f%%", 100*step.Refused), fmt.Sprintf("%.1f%%", 100*step.Unknown),
+				fmt.Sprintf("%.1f%%", 100*step.Refused), fmt.Sprintf("%.1f%%", 100*step.Unknown), s.met(step),
 			})
 		}
 	}

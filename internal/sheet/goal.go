@@ -1,0 +1,48 @@
+package sheet
+
+import (
+	"slices"
+	"strings"
+)
+
+// A table states a goal in a column whose name ends with "met". So Missed finds every goal, whatever has written its table.
+const metColumn, missed = "met", "no"
+
+var goalHeader = []string{"figure", "result", "goal", metColumn}
+
+// Met returns the cell that says whether a goal is met.
+func Met(yes bool) string {
+	if yes {
+		return "yes"
+	}
+	return missed
+}
+
+// Goal adds a row to the sheet's table of goals.
+func Goal(t Test, sheet, figure, result, goal string, met bool) {
+	t.Helper()
+	New(sheet, goalHeader...).Row(t, figure, result, goal, Met(met))
+}
+
+// Missed returns the rows of a Markdown page that miss their goals. Each cell follows the name of its column.
+func Missed(page string) (rows []string) {
+	var header []string
+	for line := range strings.Lines(page) {
+		line, isRow := strings.CutPrefix(strings.TrimSuffix(strings.TrimSpace(line), " |"), "| ")
+		cells := strings.Split(line, " | ")
+		met := slices.IndexFunc(header, func(name string) bool { return strings.HasSuffix(name, metColumn) })
+		switch {
+		case strings.HasPrefix(line, "|-"):
+		case !isRow:
+			header = nil
+		case header == nil:
+			header = cells
+		case met >= 0 && len(cells) == len(header) && cells[met] == missed:
+			for i, name := range header {
+				cells[i] = strings.TrimPrefix(name+": "+cells[i], ": ")
+			}
+			rows = append(rows, strings.Join(slices.Delete(cells, met, met+1), "; "))
+		}
+	}
+	return rows
+}

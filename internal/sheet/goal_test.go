@@ -1,0 +1,29 @@
+package sheet
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/table"
+)
+
+func pageWithGoals() string {
+	return strings.Join([]string{
+		table.Table{Header: []string{"", "ratio", "met"}, Rows: [][]string{{"PUT", "2", Met(true)}, {"GET", "1", Met(false)}, {"list", "no", "-"}}}.Markdown(),
+		table.Table{Header: []string{"node", "zone", "sidelined"}, Rows: [][]string{{"n1", "a", "no"}}}.Markdown(),
+		table.Table{Header: []string{"illness", "goal met", "after a kill"}, Rows: [][]string{{"slow disk", Met(false), ""}}}.Markdown(),
+	}, "\n")
+}
+
+func TestMissedFindsOnlyGoals(t *testing.T) {
+	require.Equal(t, []string{"GET; ratio: 1", "illness: slow disk; after a kill: "}, Missed(pageWithGoals()))
+}
+
+func FuzzMissed(f *testing.F) {
+	f.Add(pageWithGoals())
+	f.Fuzz(func(t *testing.T, page string) {
+		require.LessOrEqual(t, len(Missed(page)), strings.Count(page, missed))
+	})
+}
