@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var updateSettings = flag.Bool("update-settings", false, "rewrite docs/settings.md")
+var updateSettings = flag.Bool("update-settings", false, "rewrite docs/reference/settings.md")
 
 // generatedSettings is the line of the page after which everything is generated.
 const generatedSettings = "<!-- Generated from the commands: go test ./cmd/kring -run SettingsPage -update-settings -->\n"
@@ -30,7 +30,7 @@ func TestSettingsPage(t *testing.T) {
 			}
 		})
 	}
-	const path = "../../docs/settings.md"
+	const path = "../../docs/reference/settings.md"
 	written, err := os.ReadFile(path)
 	require.NoError(t, err)
 	introduction, _, found := strings.Cut(string(written), generatedSettings)
