@@ -80,10 +80,10 @@ func (o *outcome) pace() []measure {
 	in := o.sent.sum("in ")
 	return []measure{
 		measured("from the start of the node until the cluster is balanced", "%v", rounded(o.took)),
-		measured("copies were in transfer for", "%v", rounded(o.tally.took())),
+		measured("the moves took", "%v", rounded(o.tally.took())),
 		measured("copies moved", "%d", o.tally.total()),
 		measured("bytes moved", "%s", mib(in)),
 		measured("bytes a second", "%s", mib(in/o.tally.took().Seconds())),
-		measured("copies in transfer, at most", "%d", o.tally.most),
+		measured("moves at once, at most", "%d", o.tally.most),
 	}
 }

@@ -105,7 +105,7 @@ func TestPageTellsWhatHappens(t *testing.T) {
 		{"stalled join", `more('n4'); down('n4', 4000); run('join', 'n4', 3, 2)`, "n4 is down. The join waits", "2 copies still to move"},
 		{"join", `run('join', 'n3', 3, 1)`, "n3 takes a little from everyone", "3 of 12 copies move, all to the new node. The other 75% stay where they are."},
 		{"drain", `run('drain', 'n3', 4, 4)`, "n3 hands its copies to the others", "4 of 12 copies move."},
-		{"paused", `run('drain', 'n3', 4, 3); s.operations[0].state = 'paused'`, "Transfers are paused", "3 copies still to move"},
+		{"paused", `run('drain', 'n3', 4, 3); s.operations[0].state = 'paused'`, "Moves are paused", "3 copies still to move"},
 		{"skew", `s.cluster.balance = { busiest: { node: 'n2', ratio: 2.3 } }`, "n2 has 2.30× its share of the load", "about 45 s"},
 		{
 			"too hot", `s.cluster.balance = { busiest: { node: 'n2', ratio: 2.3 } }; s.cluster.concerns = [{ kind: 'hot_partition' }]`,

@@ -2,7 +2,8 @@
 //
 // A request for a key goes through these steps:
 //
-//  1. Package httpconn gives the connection a slot, and net/http reads the header under a deadline.
+//  1. Package httpconn gives the connection a slot, or lets it wait in the lobby. During a flood, its own small parser
+//     refuses plain requests. net/http reads the header of all others, under a deadline.
 //  2. routes.go begins an exchange.Exchange, which holds the start time, the request ID and the status. It checks the Host,
 //     the origin, the token (access.go) and the limit of requests in flight.
 //  3. chi routes the request. Nothing cleans or redirects the path.

@@ -16,7 +16,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-const eventsHelp = `Print the newest 4096 events: members that started or failed, failovers, transfers, operations and settings. With
+const eventsHelp = `Print the newest 4096 events: members that started or failed, failovers, moves, operations and settings. With
 --follow, the command prints new events until Ctrl-C. It continues after failures of gateways (give several with
 --addr) and coordinators, and neither loses nor repeats an event. With -o json, each event is one line.`
 

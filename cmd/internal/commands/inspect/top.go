@@ -17,9 +17,9 @@ import (
 )
 
 const topHelp = `Watch the cluster: each node's bytes and load against its share, heavy partitions, client latency, operations with
-progress, transfers with rate and remaining time, busy keys, and the newest events. The display needs 80 columns and 24
+progress, moves with rate and remaining time, busy keys, and the newest events. The display needs 80 columns and 24
 lines. A wider one shows more.
-Keys: q quits, p pauses or resumes transfers (after a question), h shows help.
+Keys: q quits, p pauses or resumes moves (after a question), h shows help.
 
 If a gateway of --addr fails, the command shows that and asks the next one.
 

@@ -22,7 +22,7 @@ import (
 )
 
 const operationsHelp = `List the running operations and the newest 200 that have ended. Joins of nodes are operations too. With ID, show only
-that one. DONE follows the bytes. For an operation that is done, MOVED has all its transfers, and MINIMUM those that it
+that one. DONE follows the bytes. For an operation that is done, MOVED has all its moves, and MINIMUM those that it
 needed, with their time if all nodes had sent at the rate limit.`
 
 func newOperations() *cobra.Command {
@@ -92,7 +92,7 @@ func operationRow(op *api.Operation) []string {
 
 const operationHelp = `Pause, resume or cancel an operation, or wait for its end.
 
-A paused operation starts no new transfers; running ones finish. Cancel restores the previous setting: the node no
+A paused operation starts no new moves; running ones finish. Cancel restores the previous setting: the node no
 longer drains, or its weight, its zone or the number of copies is as before. Copies that have moved return only as far
 as balance needs it. If you cancel a join, the node is drained: 'kring operations' shows the progress.`
 

@@ -18,25 +18,25 @@ import (
 	"github.com/kringdb/kring/internal/parse"
 )
 
-const rebalanceHelp = `Show the running transfers, the remaining work, the limits, and the guard, which slows transfers down while client
+const rebalanceHelp = `Show the running moves, the remaining work, the limits, and the throttle, which slows moves down while client
 latency is high. For each node, show the copies now and after the plan.`
 
 func newRebalance() *cobra.Command {
 	var preview rebalancePreview
 	cmd := cli.Look[api.Rebalance]{
-		Use: "rebalance", Short: "Show, limit, pause and resume transfers", Long: rebalanceHelp,
+		Use: "rebalance", Short: "Show, limit, pause and resume moves", Long: rebalanceHelp,
 		Example:   "  kring rebalance\n  kring rebalance pause\n  kring rebalance limits --node-rate 20M --guard-p99 10ms",
 		Arguments: cli.Arguments(0, 0, "no arguments"),
 		Request:   cli.Document(api.RebalancePath), Table: printRebalance, Register: preview.register, Instead: preview.run,
 	}.Command()
 	cmd.AddCommand(
 		changingLimits(&cobra.Command{
-			Use: "pause", Short: "Pause transfers for drains and balance",
-			Long: "Start no new transfers for drains and balance until \"kring rebalance resume\". Running transfers finish, and\n" +
-				"repair of partitions with too few copies continues.",
+			Use: "pause", Short: "Pause moves for drains and balance",
+			Long: "Start no new moves for drains and balance until \"kring rebalance resume\". Running moves finish, and\n" +
+				"re-replication of partitions with too few copies continues.",
 		}, func(l *api.Limits) error { l.Paused = true; return nil }),
 		changingLimits(&cobra.Command{
-			Use: "resume", Short: "Resume transfers", Long: "Resume transfers after \"kring rebalance pause\".",
+			Use: "resume", Short: "Resume moves", Long: "Resume moves after \"kring rebalance pause\".",
 		}, func(l *api.Limits) error { l.Paused = false; return nil }),
 		newLimits(),
 	)
@@ -71,7 +71,7 @@ func (p *rebalancePreview) run(cmd *cobra.Command, flags *cli.ClientFlags, forma
 	return true, flags.Session(cmd, func(ctx context.Context, c *rest.Client) error { return dryRun(ctx, cmd, c, r, flags.Timeout, format) })
 }
 
-// changingLimits makes cmd change some of the limits of transfers, and print them all.
+// changingLimits makes cmd change some of the limits of moves, and print them all.
 func changingLimits(cmd *cobra.Command, change func(l *api.Limits) error) *cobra.Command {
 	cmd.Args = cli.Arguments(0, 0, "no arguments")
 	return cli.Sending(cmd, printLimits, func(ctx context.Context, c *rest.Client, _ []string) (*api.Limits, error) {
@@ -86,11 +86,11 @@ func changingLimits(cmd *cobra.Command, change func(l *api.Limits) error) *cobra
 	})
 }
 
-const limitsHelp = `Change the limits of transfers, even of running ones. Limits that you do not give stay as they are. Without flags, the
+const limitsHelp = `Change the limits of moves, even of running ones. Limits that you do not give stay as they are. Without flags, the
 command prints the limits.
 
-Rates are in bytes a second: 20M is 20 MiB. The guard slows transfers down while the clients' p99 latency is
-above --guard-p99. 0 means 3 times the p99 before the transfers began, at least 20 ms. Repair of partitions with too
+Rates are in bytes a second: 20M is 20 MiB. The throttle (--guard) slows moves down while the clients' p99 latency is
+above --guard-p99. 0 means 3 times the p99 before the moves began, at least 20 ms. Re-replication of partitions with too
 few copies slows down only above twice that limit, and never below --repair-floor.`
 
 func newLimits() *cobra.Command {
@@ -101,16 +101,16 @@ func newLimits() *cobra.Command {
 		p99          time.Duration
 	)
 	cmd := &cobra.Command{
-		Use: "limits", Short: "Show and change the limits of transfers", Long: limitsHelp,
+		Use: "limits", Short: "Show and change the limits of moves", Long: limitsHelp,
 		Example: "  kring rebalance limits --node-rate 20M\n  kring rebalance limits --guard off --transfers-per-node 16",
 	}
 	f := cmd.Flags()
 	f.Uint32Var(&perNode, "transfers-per-node", 0, "copies that a node receives, and sends, at once; 0: the default")
-	f.Uint32Var(&all, "transfers", 0, "copies in transfer in the cluster at once; 0: the default")
+	f.Uint32Var(&all, "transfers", 0, "moves in the cluster at once; 0: the default")
 	f.StringVar(&rate, "node-rate", "", "bytes a second that a node sends, such as 20M; 0: the default")
-	f.StringVar(&floor, "repair-floor", "", "bytes a second for repair that the guard leaves to a node; 0: the default")
+	f.StringVar(&floor, "repair-floor", "", "bytes a second for re-replication that the throttle leaves to a node; 0: the default")
 	f.StringVar(&guard, "guard", "", "on or off")
-	f.DurationVar(&p99, "guard-p99", 0, "client p99 above which transfers slow down; 0: calculated")
+	f.DurationVar(&p99, "guard-p99", 0, "client p99 above which moves slow down; 0: calculated")
 	return changingLimits(cmd, func(l *api.Limits) error {
 		for name, do := range map[string]func() error{
 			"transfers-per-node": func() error { l.TransfersPerNode = perNode; return nil },
@@ -159,7 +159,7 @@ func printLimits(w io.Writer, l *api.Limits) error {
 	if l.Paused {
 		state = "are paused, except for repair"
 	}
-	guard := "calculated from the latency before the transfers"
+	guard := "calculated from the latency before the moves"
 	switch {
 	case l.Guard.Off:
 		guard = "off"

@@ -21,10 +21,10 @@ export function operations(all, { change, pauseAll }) {
   if (!listed.length && !all && !paused) return null
   return h('section', { key: 'operations', class: 'card operations' },
     h('header', {}, h('h2', {}, all ? 'Operations' : 'In progress'),
-      (paused || Boolean(r?.moves_left)) && button(paused ? 'Resume all transfers' : 'Pause all transfers', () => pauseAll(!paused))),
-    !listed.length && h('p', { class: 'muted' }, all ? 'None yet. Add a node to start one.' : 'All transfers except repair are paused.'),
+      (paused || Boolean(r?.moves_left)) && button(paused ? 'Resume all moves' : 'Pause all moves', () => pauseAll(!paused))),
+    !listed.length && h('p', { class: 'muted' }, all ? 'None yet. Add a node to start one.' : 'All moves except re-replication are paused.'),
     h('ul', {}, listed.map(o => operation(o, change))),
-    r && r.moves_left > 0 && r.guard_share < 1 && !paused && h('p', { class: 'muted' }, `Transfers use ${percent(r.guard_share)} of their rate, to keep client latency low.`))
+    r && r.moves_left > 0 && r.guard_share < 1 && !paused && h('p', { class: 'muted' }, `Moves use ${percent(r.guard_share)} of their rate, to keep client latency low.`))
 }
 
 /** @param {Api['Operation']} o */

@@ -75,7 +75,7 @@ function outlook(seconds) {
   if (level && level.level < 9) return 'Kring evens that out from cluster level 9 on: see kring level.'
   if (state.members?.nodes.length === 1) return 'Add a node, so that Kring can spread them.'
   if (ratio && ratio <= UNEVEN && balance?.hot_partitions && seconds > SAMPLED) return `Kring has spread them: the busiest node has ${times(ratio)} its share.`
-  if (state.rebalance?.settings.paused) return 'Kring spreads them after you resume the transfers.'
+  if (state.rebalance?.settings.paused) return 'Kring spreads them after you resume the moves.'
   return 'Kring spreads them after about a minute, or after several if it has just done so.'
 }
 

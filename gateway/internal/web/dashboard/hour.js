@@ -24,5 +24,5 @@ export function hour() {
   const first = Math.max(points[0].at, points[points.length - 1].at - HOUR)
   return h('section', { class: 'card hour' }, h('header', {}, h('h2', {}, 'Last hour'), h('span', { class: 'muted' }, `since ${clock(first)}`)),
     h('dl', {}, row('Requests', 'requests', n => `${short(n)}/s`), row('Errors', 'errors', n => `${short(n)}/s`), row('Latency, p99', 'p99', latency),
-      row('Transfers', 'moving', n => `${bytes(n)}/s`)))
+      row('Moves', 'moving', n => `${bytes(n)}/s`)))
 }

@@ -1,5 +1,5 @@
 // The still part of the ring: a tick for each partition, coloured by its primary, two thin bands for the other replicas, a fringe for
-// copies in transfer, and threads from the nodes to the partitions of which they are the primary. Drawn again only when it changes.
+// moving copies, and threads from the nodes to the partitions of which they are the primary. Drawn again only when it changes.
 
 import { copiesOf } from './feed.js'
 

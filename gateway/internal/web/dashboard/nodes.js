@@ -22,7 +22,7 @@ export function figures() {
     figure('Requests', r ? short(r.clients.requests_per_second) : '–', '/s',
       r && r.clients.errors_per_second > 0 ? h('p', { class: 'errors' }, errors(r.clients.errors_per_second)) : line('requests')),
     figure('Latency, p99', r?.clients.p99_us ? latency(r.clients.p99_us) : '–', '', line('p99')),
-    figure('Transfers', r?.moves_left ? bytes(r.bytes_per_second) : 'none', r?.moves_left ? '/s' : '', line('moving')),
+    figure('Moves', r?.moves_left ? bytes(r.bytes_per_second) : 'none', r?.moves_left ? '/s' : '', line('moving')),
     peak('Busiest node', balance?.busiest?.ratio, balance ? 'low load' : '–'), peak('Fullest node', fullest, '–'))
 }
 

@@ -143,7 +143,7 @@ export class Ring {
     if (this.flights.length || sliding) this.frame()
   }
 
-  // drawFlight draws a copy in transfer: from the node that had it, past its partition, to the node that has it now.
+  // drawFlight draws a moving copy: from the node that had it, past its partition, to the node that has it now.
   drawFlight(pen, { partition, from, to }, t) {
     const { table } = this.model
     if (t < 0 || to < 0 || to >= table.nodes.length || partition >= table.size) return

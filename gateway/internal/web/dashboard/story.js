@@ -96,7 +96,7 @@ function lacking(state, now) {
   const have = `${short === table.size ? 'Every partition has' : `${count(short, 'partition')} ${short > 1 ? 'have' : 'has'}`} ${fewest === most ? fewest : `${fewest} to ${most}`} of ${copies(table.replicas)}.`
   const risk = fewest <= (settings.min_in_sync ?? 1) ? ' One more failure can stop keys.' : ''
   const up = (members?.nodes ?? []).filter(n => n.state === 'up' && n.standing !== 'full').length, left = rebalance?.moves_left
-  const copying = rebalance?.settings.paused ? 'The missing copies are repaired although transfers are paused.' : 'Nodes are receiving the missing copies.'
+  const copying = rebalance?.settings.paused ? 'The missing copies are re-replicated although moves are paused.' : 'Nodes are receiving the missing copies.'
   if (!down.length) return { tone: 'warn', title: 'Copies are missing. Every key still answers',
     text: `${have}${risk} ${up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: add a node.` : copying}` }
   const [it, returns] = down.length > 1 ? ['they', 'return'] : ['it', 'returns']
@@ -124,7 +124,7 @@ function movement(state) {
   const paused = rebalance?.settings.paused || (moves.length && moves.every(o => o.state === 'paused'))
   const progress = total ? { moved, total } : undefined
   const who = list((joins.length ? joins : leaves).map(o => o.node)), one = (joins.length || leaves.length) === 1
-  if (paused && (total || rebalance?.moves_left)) return { tone: 'warn', progress, title: 'Transfers are paused',
+  if (paused && (total || rebalance?.moves_left)) return { tone: 'warn', progress, title: 'Moves are paused',
     text: `${copies(total ? total - moved : rebalance?.moves_left)} still to move. Reads and writes continue.` }
   const stalled = downOf(state).filter(n => joins.some(o => o.node === n.node))
   if (stalled.length) return { tone: 'warn', progress, title: `${areDown(stalled)}. The join waits`, text: `${copies(total - moved)} still to move. Every partition has all its copies on other nodes.` }
@@ -143,7 +143,7 @@ function skewed({ cluster: { balance, concerns = [] }, rebalance }) {
   if (!balance) return null
   const { busiest, fullest } = balance, heavy = heavyCount(balance)
   const outlook = (kind, moves) => (concerns.some(c => c.kind === kind) ? 'One partition alone exceeds the share of a node, so no placement can even that out.'
-    : rebalance?.settings.paused ? 'While transfers are paused, Kring acts on no new skew.'
+    : rebalance?.settings.paused ? 'While moves are paused, Kring acts on no new skew.'
     : `If that lasts for about 45 s, Kring ${moves}. Soon after another change, it waits longer.`)
   if (busiest && busiest.ratio > UNEVEN) return { title: `${busiest.node} has ${times(busiest.ratio)} its share of the load`,
     text: outlook('hot_partition', 'hands primaries to other nodes where that helps') }
