@@ -54,7 +54,7 @@ func (b *breakable) skew(t *testing.T, node ring.NodeID, count int) (tags []stri
 	}
 	await.Until(t, "the leader weighs the tags", func() bool {
 		<-time.After(time.Second)
-		events := b.succeeds(t, "events")
+		events := operate(t, b.fixture).ok(t, "events")
 		return strings.Contains(events, "hot partition") && strings.Contains(events, "1 large partition")
 	})
 	return tags
