@@ -39,6 +39,9 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 		strings.ContainsFunc(t.GetName(), func(r rune) bool { return r < ' ' })) {
 		return nil, kverr.New(kverr.BadRequest, "the name or the ID of the continuous backup's target is not valid")
 	}
+	if f := c.mapFeed.table().Settings.Fence; f.Closed() && req.GetRestore() != nil && !req.GetForget() {
+		return nil, kverr.New(kverr.ReadOnly, f.Reason()) // the restore ends before it raises versions, or counts as unfinished
+	}
 	if c.mapFeed.table().Settings.Level < ring.StreamTargetLevel { // older coordinators keep one note for all continuous backups
 		req.StreamTarget, req.ReadOnlyFence = nil, 0
 	}

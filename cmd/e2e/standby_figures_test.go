@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/sheet"
 )
 
 // figureStandby measures a standby's catching up, its lag, and a planned switch under load. Each round has new clusters.
@@ -24,13 +26,27 @@ func figureStandby(t *testing.T) {
 	length := setting(t, "KRING_FIGURES_CALM", 30*time.Second, time.ParseDuration)
 	out := newFigures("standby", fmt.Sprintf("Writes of 100 bytes to random keys out of 10 million, for %s; %d callers for the capacity", length, callers))
 	defer out.show(t)
+	worst := standbyGoals{catchingUp: math.Inf(1)}
 	for round := range setting(t, "KRING_FIGURES_TIMES", 3, strconv.Atoi) {
 		name := fmt.Sprint("round ", round+1)
-		t.Run(name, func(t *testing.T) { out.column(name, measureStandby(t, length)...) })
+		t.Run(name, func(t *testing.T) { out.column(name, measureStandby(t, length, &worst)...) })
 	}
+	if t.Failed() {
+		return
+	}
+	atMost(t, out.name, "lag at half the source's capacity in seconds, p99", worst.lag.Seconds(), 4)
+	sheet.Goal(t, out.name, "catching up, relative to the source's capacity", fmt.Sprintf("%.2f", worst.catchingUp), "> 1", worst.catchingUp > 1)
+	atMost(t, out.name, "promotion in seconds", worst.promotion.Seconds(), 5)
+	atMost(t, out.name, "planned switch in seconds", worst.plannedSwitch.Seconds(), 10)
 }
 
-func measureStandby(t *testing.T, length time.Duration) []measure {
+// standbyGoals has the worst result for each goal.
+type standbyGoals struct {
+	lag, promotion, plannedSwitch time.Duration
+	catchingUp                    float64
+}
+
+func measureStandby(t *testing.T, length time.Duration, worst *standbyGoals) []measure {
 	request := local.Request{Coordinators: 1, Nodes: 3, Gateways: 1}
 	p := startStandbyPair(t, startProcesses(t, request), startProcesses(t, request))
 	target, err := bench.NewREST(bench.RESTConfig{Addresses: p.source.bases, Connections: 128})
@@ -73,11 +89,13 @@ func measureStandby(t *testing.T, length time.Duration) []measure {
 	require.NoError(t, err)
 	firstWrite := time.Now()
 	load.Wait()
+	p99, plannedSwitch := lags[len(lags)*99/100], firstWrite.Sub(probe.stop())
+	*worst = standbyGoals{max(worst.lag, p99), max(worst.promotion, promotion), max(worst.plannedSwitch, plannedSwitch), min(worst.catchingUp, catchingUp/capacity)}
 	return []measure{
 		measured("capacity of the source, writes a second", "%.0f", capacity), measured("catching up, writes a second", "%.0f", catchingUp),
 		measured("writes a second for the lag", "%.0f", reached),
-		measured("lag, p50", "%s", rounded(lags[len(lags)/2])), measured("lag, p99", "%s", rounded(lags[len(lags)*99/100])),
-		measured("promotion", "%s", rounded(promotion)), measured("planned switch", "%s", rounded(firstWrite.Sub(probe.stop()))),
+		measured("lag, p50", "%s", rounded(lags[len(lags)/2])), measured("lag, p99", "%s", rounded(p99)),
+		measured("promotion", "%s", rounded(promotion)), measured("planned switch", "%s", rounded(plannedSwitch)),
 		measured("load average", "%s", loadAverage()),
 	}
 }

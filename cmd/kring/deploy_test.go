@@ -30,6 +30,10 @@ func TestUnitsOfDeploy(t *testing.T) {
 		require.NoError(t, command.ParseFlags(args), unit)
 		require.NoError(t, config.Apply(command, func(string) (string, bool) { return "", false }), unit)
 		if target := command.Flags().Lookup("backup-target"); target != nil {
+			if command.Name() == "restore" { // the follower only reads, and its target is that of another cluster
+				require.Contains(t, string(b), "KRING_BACKUP_TARGET")
+				continue
+			}
 			require.Contains(t, string(b), "\nStateDirectory="+strings.TrimPrefix(target.Value.String(), "/var/lib/")+"\n")
 			continue
 		}
@@ -40,7 +44,7 @@ func TestUnitsOfDeploy(t *testing.T) {
 		require.NoError(t, err)
 		require.Regexp(t, "^[cng]1$", id, "%s: the settings for this service do not reach it", unit)
 	}
-	require.Equal(t, map[string]bool{"coordinator": true, "node": true, "gateway": true, "backup": true}, started)
+	require.Equal(t, map[string]bool{"coordinator": true, "node": true, "gateway": true, "backup": true, "restore": true}, started)
 }
 
 // TestSettingsOfDeployFindTheBackups: the commands that read backups use the target of the timer.

@@ -409,7 +409,7 @@ func TestChanges(t *testing.T) {
 	require.Len(t, changes(".redis/cursors/", false, first, deleted), 1)
 	require.Empty(t, s.said)
 	require.Len(t, changes("user/", false, first.Add(-time.Hour), deleted), 3)
-	require.Contains(t, s.said[0], "are not in the stream")
+	require.Contains(t, s.said[0], "are not in the continuous backup")
 	_, keys, err := s.restore(quiet)
 	require.NoError(t, err)
 	require.Contains(t, keys, "user/1")

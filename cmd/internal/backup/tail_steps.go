@@ -74,7 +74,8 @@ func (s *stepper) run(ctx context.Context, path []stretch, skip int) (end stretc
 		if err == nil && problem == nil {
 			continue
 		}
-		if err = cmp.Or(err, problem); errors.Is(err, ErrDamaged) && s.next.Whole {
+		err = cmp.Or(err, problem)
+		if errors.Is(err, ErrDamaged) && s.next.Whole {
 			err = cmp.Or(s.flush(), err)
 		}
 		if s.filled { // seqs is ahead of the reader

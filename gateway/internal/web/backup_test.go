@@ -35,6 +35,9 @@ func TestBackupRightsFollowTheBody(t *testing.T) {
 		{403, api.BackupLogsPath, &kringv1.ReadLogsRequest{}},
 		{403, api.BackupTokensPath, &kringv1.ListTokensRequest{}},
 		{403, api.RestoreTokenPath, &kringv1.PutTokenRequest{}},
+		{403, api.RestoreFencePath, &kringv1.ChangeFenceRequest{}},
+		{403, api.RestoreProgressPath, &kringv1.NoteStandbyRequest{}},
+		{403, api.RestoreChangesPath, &kringv1.ApplyChangesRequest{Records: []*kringv1.BackupRecord{own}, Fence: 1}},
 	} {
 		body, err := proto.Marshal(c.body)
 		require.NoError(t, err)
