@@ -119,7 +119,8 @@ func (s *stepper) namesAfter(ctx context.Context, folder stretch, skip int) (nam
 func (t *Tail) load(ctx context.Context, n segmentName) (l loaded) {
 	m := t.last.base.m
 	unpack := m.unpacker(t.SecretKeys)
-	if l.segment, l.err = readSegment(ctx, t.target, n, len(m.Partitions)); l.err == nil {
+	l.segment, l.err = readSegment(ctx, t.target, n, len(m.Partitions))
+	if l.err == nil {
 		l.pages, l.err = l.segment.pages(unpack, len(m.Partitions))
 	}
 	if l.err == nil {

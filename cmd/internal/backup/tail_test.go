@@ -57,10 +57,16 @@ func (r *tailing) loadBase() {
 	r.noteTokens(base.Tokens)
 }
 
+func (r *tailing) files() []string {
+	r.s.to.mu.Lock()
+	defer r.s.to.mu.Unlock()
+	return slices.Sorted(maps.Keys(r.s.to.files))
+}
+
 // follow checks each whole step against the model, and that the target stays as it is.
 func (r *tailing) follow() (End, error) {
-	before := slices.Sorted(maps.Keys(r.s.to.files))
-	defer func() { require.Equal(r.s.t, before, slices.Sorted(maps.Keys(r.s.to.files))) }()
+	before := r.files()
+	defer func() { require.Equal(r.s.t, before, r.files()) }()
 	r.steps = nil
 	return r.Follow(r.s.t.Context(), r.Reading, func(s *Step) error {
 		r.Applying, r.steps = s.Toward, append(r.steps, s)
@@ -76,6 +82,8 @@ func (r *tailing) follow() (End, error) {
 		}
 		if s.Whole {
 			r.Applied, r.Applying, r.Moment = s.Toward, nil, s.Moment
+			r.s.c.mu.Lock()
+			defer r.s.c.mu.Unlock()
 			require.Equal(r.s.t, r.s.c.moments[s.Moment.UnixMilli()], r.keys)
 		}
 		return nil
