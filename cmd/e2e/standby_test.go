@@ -133,7 +133,7 @@ func (p *standbyPair) randomFault(t *testing.T, random *rand.Rand) {
 		require.NoError(t, syscall.Kill(side.Handle(member).Pid(), syscall.SIGCONT))
 	case kind == 5 && len(side.Topology().Of(local.Node)) == 3:
 		t.Logf("a node joins the %s", name)
-		_, err := side.AddNode(filepath.Dir(members[0].Dir), nil)
+		_, err := side.AddNode(filepath.Dir(members[0].Data), nil)
 		require.NoError(t, err)
 	default:
 		t.Logf("%s of the %s is killed for %s", member, name, rounded(pause))

@@ -35,17 +35,18 @@ type stored struct {
 type model struct {
 	backup.Cluster // the calls that a standby does not make
 
-	mu      sync.Mutex
-	random  *rand.Rand
-	state   *state.State
-	index   uint64
-	keys    map[string]stored
-	seqs    [modelPartitions]uint64
-	obeyed  ring.Fence                     // by the nodes; they learn of a new one only in AwaitFence
-	late    []*kringv1.ApplyChangesRequest // in flight
-	failing int                            // one in so many calls fails; 0: none
-	writes  int
-	notes   *kringv1.BackupNotes
+	mu          sync.Mutex
+	random      *rand.Rand
+	state       *state.State
+	index       uint64
+	keys        map[string]stored
+	seqs        [modelPartitions]uint64
+	obeyed      ring.Fence                     // by the nodes; they learn of a new one only in AwaitFence
+	late        []*kringv1.ApplyChangesRequest // in flight
+	failing     int                            // one in so many calls fails; 0: none
+	writes      int
+	unannounced int // writes of which the coordinators did not know that they may come
+	notes       *kringv1.BackupNotes
 }
 
 func newModel(t *testing.T, seed uint64) *model {
@@ -120,6 +121,9 @@ func (m *model) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesReque
 func (m *model) write(req *kringv1.ApplyChangesRequest) error {
 	if req.GetFence() != m.obeyed.Number || !m.obeyed.Standby() {
 		return errors.New("read-only")
+	}
+	if p := m.state.Standby.GetProgress(); p.GetApplying() == nil && p.GetLoad() == nil {
+		m.unannounced++
 	}
 	for _, r := range req.GetRecords() {
 		id := ring.PartitionOf(r.GetKey(), modelPartitions)

@@ -68,6 +68,7 @@ func TestPromotionYieldsOneCut(t *testing.T) {
 				}
 			}
 			require.Equal(t, want, m.values(), "seed %d", seed)
+			m.locked(func() { require.Zero(t, m.unannounced, "seed %d", seed) })
 			require.True(t, result.Exact)
 			require.Equal(t, momentOf(len(s.cuts)-2), result.Moment)
 		})
