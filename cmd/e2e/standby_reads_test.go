@@ -48,7 +48,8 @@ func TestStandbyReadsAndGaps(t *testing.T) {
 	p.standby.fails(t, "--promote' (409 read_only)", "put", "k", "v")
 	p.standby.fails(t, "is a standby", "readonly", "off")
 	scanned := 0
-	for keys := at.Scan(ctx, 0, "users/*", 100).Iterator(); keys.Next(ctx); scanned++ { //nolint:revive // it only counts
+	for keys := at.Scan(ctx, 0, "users/*", 100).Iterator(); keys.Next(ctx); {
+		scanned++
 	}
 	require.Equal(t, 2000, scanned, "the cursors need no write")
 	lag, err := metric(ctx, p.standby.Topology().Of(local.Coordinator)[0].Endpoint(), "kring_coordinator_standby_lag_seconds")

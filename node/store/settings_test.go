@@ -31,6 +31,12 @@ func TestSettings(t *testing.T) {
 	s, err = reopen(fs)
 	require.NoError(t, err)
 	require.Equal(t, second, s.Settings())
+	second.Fence = ring.Fence{Number: 7, Holder: 1 << 63, Mode: ring.FenceStandby, Promoted: true} // a rebuild must not open a standby
+	require.NoError(t, s.SetSettings(second))
+	require.NoError(t, s.Close())
+	s, err = reopen(fs)
+	require.NoError(t, err)
+	require.Equal(t, second, s.Settings())
 	require.NoError(t, s.Close())
 
 	path := fs.PathJoin("node", "SETTINGS")
@@ -42,13 +48,4 @@ func TestSettings(t *testing.T) {
 		_, err = reopen(fs)
 		require.ErrorIs(t, err, store.ErrCorrupt, "byte %d", i)
 	}
-}
-
-// Coordinators that are rebuilt from the nodes must not open a standby.
-func TestSettingsKeepTheFence(t *testing.T) {
-	want := ring.Settings{ClusterID: "c", Partitions: 4, Replicas: 1, MinInSync: 1, Level: ring.FenceLevel}
-	want.Fence = ring.Fence{Number: 7, Holder: 1 << 63, Mode: ring.FenceStandby, Promoted: true}
-	got, err := decodeSettings(encodeSettings(want))
-	require.NoError(t, err)
-	require.Equal(t, want, got)
 }

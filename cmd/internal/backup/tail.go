@@ -180,7 +180,7 @@ func (t *Tail) Follow(ctx context.Context, from Reading, visit func(*Step) error
 	case !s.atCut, err != nil && t.last.base.Moment.After(latest(from.Moment, s.moment)):
 		return End{}, fmt.Errorf("%w: %w", ErrGap, cmp.Or(err, errors.New("segments have disappeared")))
 	case err != nil || s.steps > 0:
-		return End{Problem: err}, nil
+		return End{Problem: err}, nil //nolint:nilerr // the reader has a whole cut, so damage after it is no failure
 	}
 	until, err := readPulse(ctx, t.target, end)
 	return End{Until: until}, err
