@@ -254,7 +254,7 @@ func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 		if s.Target != "" {
 			text += " in " + output.Printable(s.Target)
 		}
-		rows = append(rows, []string{"continuous", text})
+		rows = append(rows, []string{"stream", text})
 	}
 	for _, r := range b.Restores {
 		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,
