@@ -21,6 +21,7 @@ type ablation struct {
 	onStart   func(*simNode)
 	onBefore  func(*simNode, Event) (undo func())
 	onAfter   func(*simNode, Event)
+	onCollect func(*simNode) (undo func())
 	onFrame   func(*simNode, *Frame)
 	onReceive func(*link, *Frame)
 	history   func(h *entry.History, position uint64)
@@ -74,6 +75,13 @@ func (a *ablation) after(n *simNode, ev Event) {
 	if a != nil && a.onAfter != nil {
 		a.onAfter(n, ev)
 	}
+}
+
+func (a *ablation) collecting(n *simNode) (undo func()) {
+	if a == nil || a.onCollect == nil {
+		return func() {}
+	}
+	return a.onCollect(n)
 }
 
 func (a *ablation) collected(n *simNode, f *Frame) {

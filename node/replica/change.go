@@ -47,6 +47,7 @@ func (c *Core) wish(p *partition) {
 	if reason != "" {
 		c.ask(p, desired, reason)
 	}
+	c.revokeNearLeases(p)
 }
 
 // ask outputs the request for a change, unless the last request was too recent.
@@ -82,7 +83,7 @@ func (c *Core) wishMembers(p *partition) (desired ring.Partition, reason string)
 	desired.Released = false
 	for i := range p.members {
 		m := &p.members[i]
-		if p.config.IsInSync(m.peer.replica) || c.hinders(m.peer) || !m.inSync && (!c.caughtUp(p, m) || c.staysAside(p, m)) {
+		if p.config.IsInSync(m.peer.replica) || c.hinders(m.peer) || !m.inSync && !c.mayAdd(p, m) {
 			continue
 		}
 		if c.admit(p, &desired, m.peer.replica) {
@@ -108,6 +109,11 @@ func (c *Core) wishMembers(p *partition) (desired ring.Partition, reason string)
 		reason = aside
 	}
 	return desired, reason
+}
+
+// mayAdd reports whether the primary requests the addition of the joiner m now.
+func (c *Core) mayAdd(p *partition, m *member) bool {
+	return c.caughtUp(p, m) && !c.staysAside(p, m) && c.outlastsNearLeases(p, m)
 }
 
 // lost reports whether q's disk is gone: the coordinators have retired it, or its node joins with another disk.

@@ -22,6 +22,7 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	if q.beaconDue {
 		f.Beacon = c.makeBeacon(q)
 	}
+	f.NearRequest, f.NearGrant = q.collectNearRequest(), c.collectNearGrant(q)
 	due := q.due
 	q.due = q.spare[:0]
 	room, held := c.cfg.MaxFrameBytes, 0
@@ -150,6 +151,7 @@ func (c *Core) collectAppend(p *partition, m *member, f *Frame, room int, allowa
 		Barrier:   p.barrier,
 		AskEnd:    p.asksEnds,
 		Open:      p.role == rolePrimary,
+		Visible:   c.visibleTo(p, m.peer),
 	}
 	p.barrierOpen, m.barrierSent = false, p.barrier
 	if !m.knows {

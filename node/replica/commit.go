@@ -152,7 +152,8 @@ func (p *partition) stepBack(m *member, hint uint64) {
 }
 
 // advanceCommit raises the commit point. An entry is committed when every in-sync replica has it on disk. In an opening
-// epoch, nothing is committed before the no-op is (rule 7).
+// epoch, nothing is committed before the no-op is (rule 7). After a removal, commits wait for the end of that replica's
+// near lease (rule 37).
 func (c *Core) advanceCommit(p *partition) {
 	seq := p.durable
 	for i := range p.members {
@@ -160,7 +161,7 @@ func (c *Core) advanceCommit(p *partition) {
 			seq = min(seq, m.match)
 		}
 	}
-	if seq < p.openSeq || !c.canAck(p) {
+	if seq < p.openSeq || !c.canAck(p) || c.omitsNearHolder(p) {
 		return
 	}
 	c.commitTo(p, seq)
@@ -168,7 +169,12 @@ func (c *Core) advanceCommit(p *partition) {
 
 // learnCommitted raises a follower's commit point. Commits do not wait for joiners, so a committed entry may not be on a
 // joiner's disk yet. The joiner waits for that, because a crash could otherwise leave it with data that its log lacks.
+//
+// With a near lease, a follower applies only what the primary has applied. Otherwise it would have to refuse all reads (rule 36).
 func (c *Core) learnCommitted(p *partition, seq uint64) {
+	if c.holdsNearLease(p) {
+		seq = min(seq, p.near.visible)
+	}
 	c.commitTo(p, min(seq, p.matched, p.durable))
 	// If an entry of this epoch is committed, this log also holds everything that was committed before the epoch.
 	p.complete = p.complete || p.committed > 0 && p.epochAt(p.committed) == p.config.Epoch
@@ -225,7 +231,7 @@ func (c *Core) takeFrom(p *partition, batch []Apply, maxBytes int) ([]Apply, int
 	for p.queued < p.committed && maxBytes > 0 {
 		if seq := p.queued + 1; seq > p.tailBase {
 			t := p.tail.at(int(seq - p.tailBase - 1))
-			batch = append(batch, Apply{p.id, t.entry, p.isPrimary()})
+			batch = append(batch, Apply{p.id, t.entry, p.isPrimary(), p.near != nil})
 			maxBytes -= len(t.bytes)
 			p.queued = seq
 			continue
@@ -248,7 +254,7 @@ func (c *Core) takeFrom(p *partition, batch []Apply, maxBytes int) ([]Apply, int
 				return batch, maxBytes, err
 			}
 			p.hybrid = max(p.hybrid, e.HybridTime)
-			batch = append(batch, Apply{p.id, e, p.isPrimary()})
+			batch = append(batch, Apply{p.id, e, p.isPrimary(), p.near != nil})
 			maxBytes -= len(b)
 			p.queued = e.Seq
 		}
@@ -264,6 +270,9 @@ func (c *Core) appliedBatch(batch []Apply) {
 		e := batch[i].Entry
 		p.applied = e.Seq
 		p.noteExpiry(e)
+		if p.near != nil {
+			p.near.noteApplied(e, c.now)
+		}
 		if len(p.pins) > 0 {
 			p.pins.noteApplied(e, c.millis())
 		}

@@ -154,7 +154,11 @@ func (c *Core) Step(now Time, ev Event) {
 	}
 	switch ev := ev.(type) {
 	case *Read:
-		c.read(ev)
+		if ev.Near {
+			c.readNear(ev)
+		} else {
+			c.read(ev)
+		}
 	case *Propose:
 		c.propose(ev)
 	case *Received:
@@ -225,6 +229,13 @@ func (c *Core) add(p *partition) {
 	c.all = append(c.all, p)
 }
 
+// tickAt requests a Tick at the given time or earlier.
+func (c *Core) tickAt(at Time) {
+	if c.Out.TickAt == 0 || at < c.Out.TickAt {
+		c.Out.TickAt = at
+	}
+}
+
 // tick checks only peers and active partitions, so an idle partition costs nothing.
 func (c *Core) tick() {
 	if c.now-c.lastTick > Time(c.cfg.BeaconEvery) {
@@ -234,6 +245,7 @@ func (c *Core) tick() {
 	c.dropIdlePeers()
 	for _, q := range c.order {
 		c.beaconIfDue(q)
+		c.requestNearIfDue(q)
 		c.noticeSilence(q)
 	}
 	c.lookAtDisks()
@@ -246,6 +258,7 @@ func (c *Core) tick() {
 	for _, p := range c.active {
 		c.expire(p)
 		c.expireHeld(p)
+		c.dropNearHolders(p)
 		if p.isPrimary() {
 			c.compareEnds(p)
 			c.openIfReady(p)

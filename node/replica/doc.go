@@ -53,6 +53,11 @@
 // Package txn has their rules. Each open primary has a txn.Table, which decides whether a request waits for a lock
 // (txn_host.go). Its messages travel in the same frames as entries (messages.go).
 //
+// # Near reads
+//
+// A follower answers a Read with Near set if it can prove that its copy of the key is current (near.go). For that it needs a near
+// lease, with which the primary promises to commit nothing without this follower (near_grant.go).
+//
 // # Reads from the disk
 //
 // With Config.DefersReads, no method reads the disk after New. The core asks its caller for each read (Output.Loads), and the
@@ -60,5 +65,5 @@
 //
 // # Rules
 //
-// Comments name rules by number. README.md lists them with their code and tests, and has six transcripts of the protocol.
+// Comments name rules by number. README.md lists them with their code and tests, and has seven transcripts of the protocol.
 package replica

@@ -131,11 +131,15 @@ type Read struct {
 	Key       []byte // empty: a listing, which ignores locks
 	// ExpiresMillis is the expiry of the key as it was read; 0: it does not expire.
 	ExpiresMillis uint64
+	// Near asks this node as a follower, whatever Epoch is. Such a read never waits.
+	Near bool
 
 	Result    ReadResult
 	Answer    Answer // with ReadRefused
 	Committed uint64 // with ReadAllowed: the partition's commit point
 	TTLMillis uint64 // with ReadAllowed: time left until ExpiresMillis; 0: the key does not expire
+
+	NearRefusal NearRefusal // with Near and ReadRefused
 }
 
 // ReadResult is the core's decision on a Read.
@@ -313,6 +317,7 @@ type Apply struct {
 	Partition ring.PartitionID
 	Entry     *entry.Entry
 	Led       bool // this replica is the primary, which serves the reads
+	Near      bool // this replica is a follower that serves near reads
 }
 
 // Output collects the caller's work after a Step. The caller takes Records and Answers, and empties both. It calls
@@ -377,6 +382,9 @@ type Frame struct {
 	Decided   []ring.Partition // requested by the sender, whose new primary is the receiver
 	Messages  []*txn.Message   // of transactions across partitions
 
+	NearRequest *NearRequest
+	NearGrant   *NearGrant
+
 	Pace Pace // set by the caller of Collect; nil: nothing is held back
 	// If the caller of Collect sets PreferSnapshots, joiners without entries fetch snapshots. A joiner fetches only as fast as
 	// its link allows. Entries are pushed by all primaries at once, and delay the clients' writes on that link.
@@ -398,7 +406,7 @@ type Pace interface {
 // Empty reports whether there is nothing in f.
 func (f *Frame) Empty() bool {
 	return len(f.Appends) == 0 && len(f.Acks) == 0 && f.Beacon == nil && f.BeaconAck == nil && len(f.Decided) == 0 &&
-		len(f.Messages) == 0
+		len(f.Messages) == 0 && f.NearRequest == nil && f.NearGrant == nil
 }
 
 // Append carries entries of one partition from its primary.
@@ -415,6 +423,7 @@ type Append struct {
 	AskEnd        bool            // the ack must report where the log ends
 	Open          bool            // the primary has opened, so nothing above Committed is committed
 	JumpEpoch     ring.Epoch      // to a joiner: after Entries, the log has jumped to SeqFloor in this epoch (jump.go); 0: it has not
+	Visible       uint64          // as in NearLease; 0: the receiver has no such lease
 }
 
 // Encoded is an entry with its encoding, which is the same in all logs and messages.

@@ -27,6 +27,9 @@ func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 	p.ackBarrier = max(p.ackBarrier, a.Barrier)
 	p.grantUntil = max(p.grantUntil, c.now.add(c.cfg.grant()))
 	p.tellsEnd = a.AskEnd
+	if p.near != nil {
+		p.near.visible = max(p.near.visible, a.Visible)
+	}
 	before := c.position
 	switch {
 	case a.FetchSnapshot && a.PrevSeq < p.committed && !p.outdated():
@@ -155,6 +158,9 @@ func (c *Core) ackOf(p *partition) Ack {
 // commit points. No new epoch can come between the check and the extension, because both happen in one Step.
 func (c *Core) receiveBeacon(q *peer, b *Beacon) {
 	q.leaving = b.Leaving
+	if q.leaving && c.asksNear(q) {
+		c.grantNearAgain(q) // once it has stopped, it cannot confirm the end of its leases
+	}
 	reply := &BeaconAck{Number: b.Number}
 	for _, e := range b.Entries {
 		p := c.partitions[e.Partition]

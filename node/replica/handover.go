@@ -12,7 +12,8 @@ import (
 // A planned handover, which testdata/5-handover.txt shows message by message:
 //
 //  1. The answer to a heartbeat names the successor. The node passes that on as a Release.
-//  2. The primary admits no more requests, and waits until all logged entries are committed and answered.
+//  2. The primary admits no more requests, and waits until all logged entries are committed and answered. Meanwhile it ends
+//     the near leases that it has granted.
 //  3. It asks the coordinators for a configuration with the new primary, marked as Released.
 //  4. The successor learns the decision, replicates a no-op and opens. It waits for no lease.
 
@@ -125,6 +126,9 @@ func (c *Core) wishClosing(p *partition) (desired ring.Partition, reason string)
 		return desired, fmt.Sprintf("%s did not take over", p.closing.to.Node)
 	case p.applied < p.last && !p.closing.stuck && (!p.closing.aside || c.now-p.closing.since < Time(asideWaits)):
 		return desired, ""
+	case c.nearUntil(p) != 0: // rule 39
+		c.tickAt(c.nearUntil(p))
+		return desired, ""
 	}
 	desired.Primary, desired.Released = p.closing.to, true
 	if (c.leaving || p.closing.stuck || p.closing.aside && c.canSpare(p, &p.config, &c.own, c.inDoubt)) && c.mayShrink(p) {
@@ -221,7 +225,7 @@ func (c *Core) leaveNext() {
 }
 
 // Left reports whether a leaving node has nothing left to wait for. Then no other replica could take over a partition
-// from it, and no in-sync set could do without it, also not with a standby.
+// from it, and no in-sync set could do without it, also not with a sidelined copy.
 func (c *Core) Left() bool {
 	if !c.leaving {
 		return false
@@ -234,15 +238,15 @@ func (c *Core) Left() bool {
 					return false
 				}
 			}
-		case p.role == roleFollower && (c.mayShrink(p) || c.awaitsStandby(p)):
+		case p.role == roleFollower && (c.mayShrink(p) || c.awaitsSidelinedCopy(p)):
 			return false
 		}
 	}
 	return true
 }
 
-// awaitsStandby reports whether p has a standby that can take this node's place in the in-sync set.
-func (c *Core) awaitsStandby(p *partition) bool {
+// awaitsSidelinedCopy reports whether p has a sidelined joiner that can take this node's place in the in-sync set.
+func (c *Core) awaitsSidelinedCopy(p *partition) bool {
 	return p.config.IsInSync(c.cfg.Self) && len(p.config.InSync) >= c.cfg.MinInSync && slices.ContainsFunc(p.config.Joining, c.standings.StandsBy)
 }
 

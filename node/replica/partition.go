@@ -66,6 +66,7 @@ type partition struct {
 	tellsEnd   bool // tell the primary where the log ends
 	hint       uint64
 	jumpEpoch  ring.Epoch // of the primary's jump, which this log repeats; see followsJump
+	near       *nearCopy  // nil: it has taken no near lease
 
 	// As primary, open or opening.
 	members     []member
@@ -89,6 +90,8 @@ type partition struct {
 	host    *partitionLog // of table
 	deletes *txn.Deletes  // nil until a transaction needs them
 	pins    pins          // nil: none
+
+	holders []nearHolder // of the near leases that this node has granted, in any epoch
 
 	incoming *incoming // as a joiner; nil: none
 	since    Time      // see Status.Since
@@ -218,7 +221,7 @@ func (c *Core) promise(p *partition, config ring.Partition) {
 		panic(fmt.Sprintf("replica: partition %d: promise of epoch %v after %v", p.id, config.Epoch, p.config.Epoch))
 	}
 	c.resign(p)
-	p.asksEnds, p.jumpEpoch = false, 0
+	p.asksEnds, p.jumpEpoch, p.near = false, 0, nil
 	c.adopt(p, config)
 	c.changed(p)
 	// The echoed times belong to one primary and its clock. With another primary's clock, a lease could have any

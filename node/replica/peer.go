@@ -26,6 +26,9 @@ type peer struct {
 	backlog   backlog
 	demand    demand
 
+	nearSource nearSource
+	nearAsker  nearAsker
+
 	due      []*partition // this node is the primary and has something to send; member.due is set
 	spare    []*partition // the other buffer of due
 	acks     []*partition // this node is a follower and has an ack to send; partition.ackPending is set
@@ -211,6 +214,12 @@ func (c *Core) received(ev *Received) {
 	}
 	if f.BeaconAck != nil {
 		c.receiveBeaconAck(q, f.BeaconAck)
+	}
+	if f.NearRequest != nil {
+		c.receiveNearRequest(q, f.SentAt, f.NearRequest)
+	}
+	if f.NearGrant != nil {
+		c.receiveNearGrant(q, f.NearGrant)
 	}
 	for _, m := range f.Messages {
 		c.router.receive(m)

@@ -11,6 +11,7 @@ import (
 func (c *Core) becomePrimary(p *partition) {
 	p.role = roleOpening
 	p.members = c.membersOf(p)
+	c.revokeNearLeases(p)
 	if c.jumping(p) {
 		p.openSeq = p.config.SeqFloor + 1
 		p.grantUntil = max(p.grantUntil, c.now.add(c.cfg.grant()))
@@ -63,6 +64,7 @@ func (c *Core) stayPrimary(p *partition, config ring.Partition) {
 		c.rewind(p, m)
 		m.progress = c.now
 	}
+	c.revokeNearLeases(p)
 	c.activate(p)
 }
 

@@ -306,6 +306,9 @@ func (c *Core) push(p *partition, t tailEntry) {
 	c.ids.remember(c.now, p, e)
 	p.noteIdempotent(e)
 	p.noteTailExpiry(e)
+	if p.near != nil {
+		p.near.noteLogged(e)
+	}
 	c.record(p, entry.Record{Kind: entry.RecordEntry, Seq: e.Seq, Epoch: e.Epoch, Payload: t.bytes})
 }
 

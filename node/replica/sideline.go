@@ -39,8 +39,8 @@ const (
 	// asideWaits is how long such a handover waits for logged entries. With a very slow disk, they would not be committed
 	// before the partition reopens. Retries of their requests find them at the successor.
 	asideWaits = 400 * time.Millisecond
-	// A sidelined joiner keeps at most Config.MaxTailBytes / standbyShare of entries in memory.
-	standbyShare = 8
+	// A sidelined joiner keeps at most Config.MaxTailBytes / sidelinedShare of entries in memory.
+	sidelinedShare = 8
 )
 
 func (c *Core) sideline(ev *Sideline) {
@@ -121,7 +121,7 @@ func (p *partition) waitsForSidelined() bool {
 // swamped reports whether this sidelined joiner must drop entries of p, as if they were lost. No commit waits for it, so nothing else
 // would bound its memory if its disk takes fewer bytes than the cluster writes. The primary sends the entries again.
 func (c *Core) swamped(p *partition) bool {
-	return c.tailBytes > c.cfg.MaxTailBytes/standbyShare && c.own.Aside() && p.config.IsJoining(c.cfg.Self) &&
+	return c.tailBytes > c.cfg.MaxTailBytes/sidelinedShare && c.own.Aside() && p.config.IsJoining(c.cfg.Self) &&
 		(c.synced < c.position || len(c.applies) > 0)
 }
 
@@ -141,6 +141,7 @@ func (c *Core) stepAside() {
 }
 
 // Standbys returns for each slow node the partitions in which this node is the primary, and its joiner follows the log closely.
+// The name is released. It means such sidelined copies, not a standby cluster.
 func (c *Core) Standbys() map[ring.NodeID][]ring.PartitionID {
 	following := map[ring.NodeID][]ring.PartitionID{}
 	for _, p := range c.active { // a primary with a joiner is active

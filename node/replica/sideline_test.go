@@ -72,7 +72,7 @@ func TestSidelinedFollowerReplacesAFailedOne(t *testing.T) {
 	require.Equal(t, []ring.Replica{r.nodes[0].replica, r.nodes[1].replica}, r.accept(0).Desired.InSync, "it steps aside again")
 }
 
-func TestStandbyReplacesANodeBeforeItStops(t *testing.T) {
+func TestSidelinedCopyReplacesANodeBeforeItStops(t *testing.T) {
 	r := threeOpen(t)
 	n1, n2, n3 := r.nodes[0], r.nodes[1], r.nodes[2]
 	for _, n := range r.nodes {
@@ -93,7 +93,7 @@ func TestStandbyReplacesANodeBeforeItStops(t *testing.T) {
 func TestSidelinedFollowerBoundsItsMemory(t *testing.T) {
 	r := threeOpen(t)
 	n3 := r.nodes[2]
-	n3.core.cfg.MaxTailBytes = 200 * standbyShare
+	n3.core.cfg.MaxTailBytes = 200 * sidelinedShare
 	r.advise("n3")
 	r.accept(0)
 	n3.unsynced = true
@@ -188,7 +188,7 @@ func (r *rig) stand(zones ring.PrimaryZones, members ...ring.Member) {
 	r.pass(2 * tickEvery)
 }
 
-func TestSlowStandbyReplacesAFullFollower(t *testing.T) {
+func TestSlowSidelinedCopyReplacesAFullFollower(t *testing.T) {
 	r := threeOpen(t)
 	n2, n3 := r.nodes[1].replica, r.nodes[2].replica
 	r.stand("", ring.Member{}, ring.Member{Sidelined: true}, ring.Member{})
@@ -211,7 +211,7 @@ func TestHeirHasTheBestRank(t *testing.T) {
 	}
 }
 
-func TestOnlyAStandbyThatFollowsIsReported(t *testing.T) {
+func TestOnlyASidelinedCopyThatFollowsIsReported(t *testing.T) {
 	r := threeOpen(t)
 	n1 := r.nodes[0].core
 	r.advise("n3")

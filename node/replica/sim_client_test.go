@@ -49,7 +49,7 @@ func (c *client) next() {
 	}
 	switch x := w.rnd.IntN(100); {
 	case x < 45:
-		o.kind = opGet
+		o.kind, o.near = opGet, w.profile.near && w.chance(0.5)
 	case x < 72:
 		o.kind = opPut
 		if w.profile.expires && w.chance(0.4) {
@@ -104,7 +104,7 @@ func (c *client) try(o *op, then func()) {
 		config = c.stale[o.partition]
 	}
 	n := w.nodeOf(config.Primary)
-	if w.chance(0.03) {
+	if w.chance(0.03) || o.near {
 		n = pick(w, w.nodes...)
 	}
 	at := &attempt{op: o, number: uint32(len(o.attempts)) + 1, node: n, life: n.life}
@@ -228,6 +228,9 @@ func newClientOf(w *world) *client {
 func (o *op) String() string {
 	what := [...]string{"get", "put", "delete", "increment", "transact from", "expiry of"}[o.kind]
 	text := fmt.Sprintf("op %d: %s k%d", o.number, what, o.key)
+	if o.near {
+		text += " near"
+	}
 	if o.kind == opIncrement {
 		text += fmt.Sprintf(" by %d", o.delta)
 	}

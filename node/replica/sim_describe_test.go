@@ -160,5 +160,28 @@ func describeFrame(f *Frame) string {
 		}
 		out = append(out, s)
 	}
-	return strings.Join(out, "; ")
+	return strings.Join(append(out, describeNear(f)...), "; ")
+}
+
+func describeNear(f *Frame) (out []string) {
+	const counted = 1<<bootShift - 1
+	if r := f.NearRequest; r != nil && r.Wants {
+		out = append(out, fmt.Sprintf("request near leases, took grant %d", r.Taken&counted))
+	} else if r != nil {
+		out = append(out, fmt.Sprintf("confirm grant %d", r.Taken&counted))
+	}
+	if g := f.NearGrant; g != nil {
+		s := fmt.Sprintf("grant %d:", g.Number&counted)
+		for _, l := range g.Leases {
+			s += fmt.Sprintf(" p%d epoch %v for %d ms visible %d", l.Partition, l.Epoch, l.Lasts.Milliseconds(), l.Visible)
+		}
+		if len(g.Leases) == 0 {
+			s += " no lease"
+		}
+		if g.Confirm {
+			s += ", confirm that"
+		}
+		out = append(out, s)
+	}
+	return out
 }

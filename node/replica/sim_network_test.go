@@ -31,6 +31,7 @@ func (w *world) transmit(l *link, f *Frame) {
 	l.last = at
 	w.deliver(l, f, at)
 	w.echo(l, f)
+	w.echoNear(l, f)
 	if w.chance(w.profile.duplicate) {
 		w.deliver(l, f, at+int64(w.delay()))
 	}
@@ -50,6 +51,9 @@ func (w *world) deliver(l *link, f *Frame, at int64) {
 			return
 		}
 		copied := received(f)
+		if l.to.ignoresNear {
+			copied.NearRequest, copied.NearGrant = nil, nil
+		}
 		w.without.receiving(l, copied)
 		l.to.step(&Received{From: from, Boot: boot, Frame: copied})
 	}

@@ -29,6 +29,7 @@ type simNode struct {
 	hungUntil   int64 // until then, its disk hangs
 	deaf        bool  // cut off from the coordinators
 	illness     illness
+	ignoresNear bool // it runs a release without near reads
 
 	appended uint64 // number of records in this life
 	syncing  bool
@@ -241,6 +242,7 @@ func (n *simNode) step(ev Event) {
 	}
 	n.w.without.after(n, ev)
 	n.drain()
+	n.checkNear(ev)
 }
 
 // countContinued counts the partitions that this event moved to the next epoch without closing them.
@@ -408,7 +410,9 @@ func (n *simNode) send(to *simNode) {
 		f.Pace = pace
 		f.PreferSnapshots = time.Duration(n.clock())/time.Second%3 != 0
 	}
+	undo := n.w.without.collecting(n)
 	more, err := n.core.Collect(n.clock(), l.peer, &f)
+	undo()
 	if pace.held {
 		n.after(simHold/4, func() { n.sendSoon(to) })
 	}

@@ -39,6 +39,7 @@ type op struct {
 	partition   ring.PartitionID
 	condition   *Condition
 	existed     bool   // the answer must say whether the key existed
+	near        bool   // a get that asks any node as a follower
 	delta       int64  // of an increment
 	ttl         uint64 // of a put, milliseconds; 0: none
 	parts       []part // of a transaction
@@ -97,6 +98,7 @@ func (n *simNode) serve(at *attempt, epoch ring.Epoch) {
 	if o.kind == opGet {
 		n.serveGet(at, &Read{
 			Token: at, Partition: o.partition, Epoch: epoch, Deadline: deadline, ReadAt: n.clock(), Key: keyOf(o.key),
+			Near: o.near && !n.ignoresNear,
 		})
 		return
 	}
@@ -130,6 +132,7 @@ func (n *simNode) serveGet(at *attempt, r *Read) {
 			return // the read had to wait, and has been answered meanwhile
 		}
 		then()
+		n.checkNearRead(r)
 		switch r.Result {
 		case ReadAllowed:
 			at.done(&Answer{Token: at, Verdict: OK, Committed: r.Committed})

@@ -48,6 +48,10 @@ const (
 	sawRestored // a new primary found a lock or a decision
 	sawBackup
 	sawSidelined // a primary asked to do without a sidelined follower
+	sawNearRead
+	sawNearWritten
+	sawNearExpired
+	sawRevocation // a primary sent a grant to end a near lease
 	sightings
 )
 
@@ -57,6 +61,7 @@ var sightingNames = [sightings]string{
 	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions", "watched entries", "resets", "raised versions",
 	"repeated jumps", "retired disks", "transactions across partitions", "restarted runs", "reads across partitions", "reads under locks",
 	"restored locks and decisions", "backups", "sidelined followers",
+	"near reads", "near reads of written keys", "near reads of expired keys", "revocations",
 }
 
 func (w *world) saw(s sighting) { w.seen[s]++ }

@@ -16,6 +16,7 @@ var (
 	firstSeed    = flag.Uint64("first", 1, "the first of them")
 	controlCount = flag.Int("control", 200, "how many seeds check that ablations notice nothing where nothing is removed")
 	allAcross    = flag.Bool("across", false, "all seeds run transactions across partitions, not only every eighth")
+	allNear      = flag.Bool("near", false, "all seeds read from followers, not only half of them")
 	oneSeed      = flag.Uint64("seed", 0, "replay this seed alone and print what happens")
 )
 

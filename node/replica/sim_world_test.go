@@ -36,7 +36,8 @@ type world struct {
 	backups    []map[ring.PartitionID]uint64 // positions
 	ghost      *ghost
 	watch      simWatch
-	stamp      int64 // counter that orders calls and returns
+	visible    []simState // by partition: the newest state that an open primary has applied; only with profile.near
+	stamp      int64      // counter that orders calls and returns
 	healed     bool
 	lastAdvice *Sideline // nil: no node was ever sidelined
 	// wasSetBack is true once a disk was replaced by an older copy.
@@ -120,7 +121,9 @@ type profile struct {
 	overrides                                bool          // an operator overrides lost in-sync copies
 	raises                                   bool          // a restore raises the versions
 	setsBack                                 bool          // a power cut sets one disk back to an older copy
+	near                                     bool          // clients also read from followers
 	often                                    func(*world)  // takes the place of half of the faults; nil: none
+	script                                   func(*world)  // runs at the start; nil: none
 }
 
 func pick[T any](w *world, from ...T) T { return from[w.rnd.IntN(len(from))] }
@@ -260,6 +263,7 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	if w.profile.across {
 		w.goAcross()
 	}
+	w.profile.near = w.profile.near || without == nil && (*allNear || rand.New(rand.NewPCG(seed, 3)).Float64() < 0.5)
 	w.ghost = newGhost(w)
 	w.watch = simWatch{rand.New(rand.NewPCG(seed, 2)), make(map[ring.PartitionID]uint64)}
 	w.byReplica = make(map[ring.Replica]*simNode)
@@ -301,6 +305,12 @@ func newWorld(seed uint64, without *ablation, trace bool) *world {
 	}
 	if w.profile.supervises {
 		w.table.supervise()
+	}
+	if w.profile.near {
+		w.goNear()
+	}
+	if w.profile.script != nil {
+		w.profile.script(w)
 	}
 	return w
 }

@@ -69,6 +69,10 @@ func (s *transcript) run(words []string) {
 		s.put(i, "put "+words[2], words[2], p.config.Epoch, nil)
 	case "get":
 		s.say(n, "get: %s", s.get(i, "get", p.config.Epoch))
+	case "get-near":
+		s.say(n, "near get %s: %s", words[2], s.getNear(i, words[2]))
+	case "remove":
+		s.decide(demoted(s.config.Clone(), n.replica))
 	case "stall-disk", "resume-disk":
 		n.unsynced = words[0] == "stall-disk"
 	case "cut-off":
@@ -147,10 +151,10 @@ func (s *transcript) output(n *rigNode) {
 
 // frame shows a frame that arrives, without its beacons.
 func (s *transcript) frame(from *rigNode, to ring.Replica, f *Frame) {
-	if s == nil || len(f.Appends)+len(f.Acks) == 0 {
+	if s == nil || len(f.Appends)+len(f.Acks) == 0 && f.NearRequest == nil && f.NearGrant == nil {
 		return
 	}
-	text := describeFrame(&Frame{Appends: f.Appends, Acks: f.Acks})
+	text := describeFrame(&Frame{Appends: f.Appends, Acks: f.Acks, NearRequest: f.NearRequest, NearGrant: f.NearGrant})
 	if len(f.Appends) > 0 && f.Appends[0].AskEnd {
 		text += ", where does your log end?"
 	}

@@ -83,11 +83,7 @@ func (h transactionHost) Now() txn.Time       { return txn.Time(h.c.now) }
 func (h transactionHost) Millis() uint64      { return h.c.millis() }
 func (h transactionHost) Send(m *txn.Message) { h.c.router.send(m) }
 
-func (h transactionHost) TickAt(at txn.Time) {
-	if out := &h.c.Out; out.TickAt == 0 || Time(at) < out.TickAt {
-		out.TickAt = Time(at)
-	}
-}
+func (h transactionHost) TickAt(at txn.Time) { h.c.tickAt(Time(at)) }
 
 // partitionLog is an open primary as a txn.Log.
 type partitionLog struct {

@@ -66,6 +66,16 @@ func (t *Table) Idle() bool { return len(t.locked) == 0 && len(t.reserved) == 0 
 // Locked reports whether a transaction has locked key. The key may then not be read, written or expired (rule 3).
 func (t *Table) Locked(key []byte) bool { return len(t.locked) > 0 && t.locked[string(key)] != nil }
 
+// UnlockedUpTo returns the highest entry, at most seq, up to which no OpPrepare still locks keys.
+func (t *Table) UnlockedUpTo(seq uint64) uint64 {
+	for _, l := range t.lockOrder {
+		if !l.released {
+			seq = min(seq, l.seq-1)
+		}
+	}
+	return seq
+}
+
 // ReleasedSince reports whether a lock has ended at this time or later. A value that was read from the store before the
 // end of a lock may be older than one that a client has seen in another partition (rule 4).
 func (t *Table) ReleasedSince(at Time) bool { return t.releasedAt != 0 && at <= t.releasedAt }
