@@ -98,7 +98,12 @@ func (s *session) observe(r *request) {
 	n, req := s.node, r.asked
 	r.asked = nil
 	writes, bytes := isMutation(req.Op), sizeOf(req)+r.size
-	n.surveyor.Count(req.Partition, traffic.Requests(bytes))
+	switch {
+	case writes || !req.Near:
+		n.surveyor.Count(req.Partition, traffic.Requests(bytes)) // near reads would stay here if the primary moved
+	case r.response.NearRefusal != 0:
+		return // the primary counts it
+	}
 	if weight := n.partitionMeter.Sample(bytes); weight > 0 {
 		n.partitionMeter.CountPartition(req.Partition, req.Key, writes, bytes, weight, time.Now())
 	}

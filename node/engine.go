@@ -275,7 +275,7 @@ func (e *engine) applyLoop(ctx context.Context) {
 			forStore = forStore[:0]
 			for i := range batch {
 				forStore = append(forStore, store.Applied{
-					Partition: batch[i].Partition, Entry: batch[i].Entry, ReadHere: batch[i].Led, Millis: millis,
+					Partition: batch[i].Partition, Entry: batch[i].Entry, ReadHere: batch[i].Led || batch[i].Near, Millis: millis,
 				})
 				if !keepsPending && batch[i].Entry.Run != nil {
 					err = errors.New("its store cannot keep the locks of transactions: it must be a store.PendingKeeper")
@@ -290,7 +290,7 @@ func (e *engine) applyLoop(ctx context.Context) {
 			}
 			e.step(&replica.Applied{Batch: batch})
 			e.feeds.Mark(forStore)
-			e.countExpired(forStore)
+			e.countExpired(batch)
 		}
 		clear(batch)
 		clear(forStore)

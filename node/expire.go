@@ -12,7 +12,6 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/replica"
-	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -115,9 +114,9 @@ func (e *engine) expire(p ring.PartitionID, before uint64) (found int, more bool
 }
 
 // countExpired counts the keys of users whose expiry this node has applied as their primary.
-func (e *engine) countExpired(batch []store.Applied) {
+func (e *engine) countExpired(batch []replica.Apply) {
 	for i := range batch {
-		if a := &batch[i]; a.ReadHere && a.Entry.Op == entry.OpExpire && (string(a.Entry.Key) < ownkeys.First || string(a.Entry.Key) >= ownkeys.End) {
+		if a := &batch[i]; a.Led && a.Entry.Op == entry.OpExpire && (string(a.Entry.Key) < ownkeys.First || string(a.Entry.Key) >= ownkeys.End) {
 			e.expired.Add(1)
 		}
 	}

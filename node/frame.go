@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -105,6 +106,7 @@ func (e *frameEncoder) encode(f *replica.Frame, boot uint64) *kringv1.PeerFrame 
 			out.BeaconAck.Exceptions = append(out.BeaconAck.Exceptions, uint32(p))
 		}
 	}
+	out.NearRequest, out.NearGrant = wire.FromNearRequest(f.NearRequest), wire.FromNearGrant(f.NearGrant)
 	return out
 }
 
@@ -112,7 +114,7 @@ func (e *frameEncoder) encodeAppend(to *kringv1.Append, a *replica.Append) {
 	to.Partition, to.Epoch = uint32(a.Partition), uint64(a.Epoch)
 	to.PrevSeq, to.PrevEpoch = a.PrevSeq, uint64(a.PrevEpoch)
 	to.Committed, to.Barrier, to.FetchSnapshot = a.Committed, a.Barrier, a.FetchSnapshot
-	to.AskEnd, to.Open, to.JumpEpoch = a.AskEnd, a.Open, uint64(a.JumpEpoch)
+	to.AskEnd, to.Open, to.JumpEpoch, to.Visible = a.AskEnd, a.Open, uint64(a.JumpEpoch), a.Visible
 	to.Entries, to.Configuration = nil, nil
 	if len(a.Entries) > 0 {
 		from := len(e.entries)
@@ -129,7 +131,9 @@ func (e *frameEncoder) encodeAppend(to *kringv1.Append, a *replica.Append) {
 // decodeFrame decodes a frame from a peer and checks it, including the checksum of every entry. So the protocol gets
 // only well-formed frames. partitions is the number of partitions of the cluster. Entries alias the frame's bytes.
 func decodeFrame(in *kringv1.PeerFrame, partitions uint32) (*replica.Frame, error) {
-	f := &replica.Frame{SentAt: replica.Time(in.SentAt)}
+	f := &replica.Frame{
+		SentAt: replica.Time(in.SentAt), NearRequest: wire.ToNearRequest(in.NearRequest), NearGrant: wire.ToNearGrant(in.NearGrant),
+	}
 	if err := decodeAppends(f, in.Appends, partitions); err != nil {
 		return nil, err
 	}
@@ -212,7 +216,7 @@ func decodeAppend(out *replica.Append, a *kringv1.Append, entries []entry.Entry,
 		Partition: ring.PartitionID(a.Partition), Epoch: ring.Epoch(a.Epoch),
 		PrevSeq: a.PrevSeq, PrevEpoch: ring.Epoch(a.PrevEpoch),
 		Committed: a.Committed, Barrier: a.Barrier, FetchSnapshot: a.FetchSnapshot, AskEnd: a.AskEnd, Open: a.Open,
-		JumpEpoch: ring.Epoch(a.JumpEpoch),
+		JumpEpoch: ring.Epoch(a.JumpEpoch), Visible: a.Visible,
 	}
 	if a.Configuration != nil {
 		config := ringpb.ToPartition(a.Configuration)

@@ -137,10 +137,14 @@ func (c *cluster) client(options ...grpc.DialOption) *client.Client {
 }
 
 func (c *cluster) openClient(options ...grpc.DialOption) *client.Client {
+	return c.openClientIn("", options...)
+}
+
+func (c *cluster) openClientIn(zone string, options ...grpc.DialOption) *client.Client {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cl, err := client.Open(ctx, client.Config{
-		Timeout: time.Minute, Seeds: client.StaticSeeds(c.coordinator.address), Logger: slog.New(slog.DiscardHandler),
+		Zone: zone, Timeout: time.Minute, Seeds: client.StaticSeeds(c.coordinator.address), Logger: slog.New(slog.DiscardHandler),
 		DialOptions: slices.Concat([]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, c.via.dialOptions(clientHost), options),
 	})
 	require.NoError(c.t, err)

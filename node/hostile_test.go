@@ -198,6 +198,7 @@ func FuzzPeerFrame(f *testing.F) {
 	seed, err := (&kringv1.PeerFrame{
 		Appends: []*kringv1.Append{{Partition: 1, Epoch: 1, Entries: [][]byte{e}}},
 		Acks:    []*kringv1.Ack{{Partition: 1}}, Beacon: &kringv1.Beacon{Number: 1}, BeaconAck: &kringv1.BeaconAck{Number: 1},
+		NearRequest: &kringv1.NearRequest{Wants: true}, NearGrant: &kringv1.NearGrant{Number: 1, Leases: []*kringv1.NearGrant_Lease{{Partition: 1}}},
 	}).MarshalVT()
 	if err != nil {
 		f.Fatal(err)

@@ -249,7 +249,7 @@ func (n *Node) prepare(b *frameWork, r *request, req *kringv1.Request, at replic
 	n.read(r, req)
 	read := replica.Read{
 		Token: r, Partition: ring.PartitionID(req.Partition), Epoch: ring.Epoch(req.Epoch), Deadline: deadline(req, at),
-		ReadAt: at, Key: req.Key,
+		ReadAt: at, Key: req.Key, Near: req.Near,
 	}
 	if a := r.response.Attributes; a != nil {
 		read.ExpiresMillis = a.ExpiresUnixMillis
@@ -281,6 +281,7 @@ func (n *Node) ask(b *frameWork) {
 			r.response.Committed, r.response.TtlMillis = b.reads[i].Committed, b.reads[i].TTLMillis
 			r.sink.respond(r)
 		case replica.ReadRefused:
+			r.response.NearRefusal = kringv1.NearRefusal(b.reads[i].NearRefusal)
 			r.finish(&b.reads[i].Answer)
 		case replica.ReadWaits:
 		}

@@ -16,7 +16,7 @@ package ring
 //	8  coordinators keep the zones that primaries prefer, and mark nodes whose disk is full; nodes keep guards and frozen states,
 //	   and serve continuous backups; gateways send keyspace notifications, and count their clients
 //	9  coordinators keep the weights of heavy partitions, groups of nodes, what operations have moved, and a note for each continuous backup;
-//	   nodes open links on demand
+//	   nodes open links on demand, and answer near reads
 const NewestLevel = 9
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
@@ -80,6 +80,9 @@ const BusyLevel = 8
 
 // WeightLevel is the cluster level from which coordinators keep the weights of heavy partitions.
 const WeightLevel = 9
+
+// NearLevel is the cluster level from which clients send reads to followers in their own zone.
+const NearLevel = 9
 
 // GroupLevel is the cluster level from which the partition map has Settings.GroupSize and Member.Group.
 const GroupLevel = 9

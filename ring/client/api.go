@@ -46,6 +46,11 @@ type Config struct {
 	Timeout time.Duration
 	// LargeValue is the size in bytes from which values use a separate stream. Default 64 KiB.
 	LargeValue int
+
+	// Zone is where this client runs, as the nodes' --zone names it. Get and Head then ask an in-sync copy in that zone. It
+	// answers only if it can prove that its value is current, and otherwise the primary does. So no guarantee changes. This
+	// needs cluster level 9. Empty: all reads go to the primary.
+	Zone string
 }
 
 // StaticSeeds returns a Config.Seeds function for addresses that do not change.
@@ -188,4 +193,7 @@ type Stats struct {
 	Waiting        int    // of InFlight: being retried, at most Config.MaxWaiting
 	WaitRefused    uint64 // calls that failed at once because too many were waiting
 	Frames         uint64 // batch frames sent
+
+	Zone      string    // Config.Zone
+	ZoneReads ZoneReads // all 0 without a zone
 }

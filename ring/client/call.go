@@ -92,6 +92,14 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	}
 	w.deadline, w.ownTime = deadline, !ok
 	c.fill(w, q)
+	if c.near != nil && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
+		return c.readInZone(ctx, q, w)
+	}
+	return c.askPrimary(ctx, q, w)
+}
+
+// askPrimary makes the attempts at the partition's primary.
+func (c *Client) askPrimary(ctx context.Context, q *call, w *waiter) (*kringv1.Response, error) {
 	b := backoff.Backoff{Base: retryBase, Max: retryMax}
 	for {
 		o := c.attempt(ctx, q, w)
@@ -193,7 +201,12 @@ func (c *Client) attempt(ctx context.Context, q *call, w *waiter) outcome {
 		// A node reported this primary before the coordinators' stream sent the member.
 		return outcome{err: kverr.Newf(kverr.NotPrimary, "the address of node %s is not known yet", q.node)}
 	}
-	q.address = m.Address
+	return c.send(ctx, q, w, m)
+}
+
+// send sends the request once to m, under q's partition and epoch.
+func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) outcome {
+	q.node, q.address = m.Node, m.Address
 	n, err := c.pool.node(m)
 	if err != nil {
 		return outcome{err: err}
@@ -208,7 +221,7 @@ func (c *Client) attempt(ctx context.Context, q *call, w *waiter) outcome {
 	}
 	q.attempts++
 	c.attempts.Add(1)
-	w.request.Partition, w.request.Epoch = uint32(q.partition), uint64(p.Epoch)
+	w.request.Partition, w.request.Epoch = uint32(q.partition), uint64(q.epoch)
 	if q.mutation {
 		c.number(q, w)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client/internal/near"
 )
 
 // askWhatIsMissing bounds the request that asks why a cluster has not formed.
@@ -31,6 +32,7 @@ type Client struct {
 	waiting      *waiting
 	contended    contendedKeys
 	feeds        *feeds
+	near         *near.Chooser // nil: the client has no zone
 
 	random   [8]byte // first half of every request ID of this client
 	mutation atomic.Uint64
@@ -88,6 +90,9 @@ func newClient(cfg Config) (*Client, error) {
 	l := limits{requests: int64(cfg.MaxInFlight), bytes: int64(cfg.MaxInFlightBytes), largeValue: cfg.LargeValue, silent: silentAfter}
 	c.pool = newPool(l, coordinators.cfg.DialOptions, cfg.Logger, &c.frames)
 	c.feeds = newFeeds(c)
+	if cfg.Zone != "" {
+		c.near = near.NewChooser(cfg.Zone)
+	}
 
 	running, cancel := context.WithCancel(context.Background())
 	c.cancel, c.closed = cancel, running.Done()
@@ -116,6 +121,9 @@ func (c *Client) withdrawMoved(ctx context.Context) {
 		if t := c.cachedRing.Table(); t != nil && t != seen {
 			seen = t
 			c.withdraw(t, again)
+			if c.near != nil {
+				c.near.Keep(t)
+			}
 			continue
 		}
 		select {
@@ -208,6 +216,9 @@ func (c *Client) Stats() Stats {
 	}
 	if t := c.cachedRing.Table(); t != nil {
 		s.TableVersion = t.Version
+	}
+	if c.near != nil {
+		s.Zone, s.ZoneReads = c.cfg.Zone, zoneReadsOf(c.near)
 	}
 	return s
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/kringdb/kring/ring"
 )
 
 // Defaults of Config.
@@ -41,6 +43,9 @@ func (c Config) Validate() error {
 		return fmt.Errorf("client: Timeout is %v; give a positive one, or 0 for %v", c.Timeout, DefaultTimeout)
 	case c.LargeValue < 0:
 		return fmt.Errorf("client: LargeValue is %d; give 1 or more, or 0 for %d", c.LargeValue, DefaultLargeValue)
+	}
+	if err := ring.CheckZone(c.Zone); err != nil {
+		return fmt.Errorf("client: Zone: %w", err)
 	}
 	return nil
 }

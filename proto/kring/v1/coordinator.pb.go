@@ -122,7 +122,7 @@ func (x PartitionProblem_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PartitionProblem_Kind.Descriptor instead.
 func (PartitionProblem_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22, 0}
 }
 
 type RegisterRequest struct {
@@ -294,6 +294,7 @@ type HeartbeatRequest struct {
 	RefusingPeers   []string   `protobuf:"bytes,52,rep,name=refusing_peers,json=refusingPeers,proto3" json:"refusing_peers,omitempty"`          // nodes: those of silent_peers whose address refuses connections
 	CopySizes       *CopySizes `protobuf:"bytes,90,opt,name=copy_sizes,json=copySizes,proto3" json:"copy_sizes,omitempty"`                      // nodes; absent: the node cannot measure its copies
 	Standbys        []*Standby `protobuf:"bytes,100,rep,name=standbys,proto3" json:"standbys,omitempty"`                                        // nodes, as primaries
+	NearReads       *NearReads `protobuf:"bytes,104,opt,name=near_reads,json=nearReads,proto3" json:"near_reads,omitempty"`                     // gateways that have a zone
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -531,6 +532,66 @@ func (x *HeartbeatRequest) GetStandbys() []*Standby {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetNearReads() *NearReads {
+	if x != nil {
+		return x.NearReads
+	}
+	return nil
+}
+
+// NearReads says where a gateway's reads of single keys were answered in the last seconds.
+type NearReads struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Zone          string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	Outcomes      map[string]uint64      `protobuf:"bytes,2,rep,name=outcomes,proto3" json:"outcomes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // reads by their outcome, as in the metric kring_gateway_zone_reads_total
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NearReads) Reset() {
+	*x = NearReads{}
+	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NearReads) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NearReads) ProtoMessage() {}
+
+func (x *NearReads) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NearReads.ProtoReflect.Descriptor instead.
+func (*NearReads) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *NearReads) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *NearReads) GetOutcomes() map[string]uint64 {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
 // Standby names the partitions in which a sidelined joiner follows the log closely. It could enter their in-sync sets at once.
 type Standby struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -542,7 +603,7 @@ type Standby struct {
 
 func (x *Standby) Reset() {
 	*x = Standby{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +615,7 @@ func (x *Standby) String() string {
 func (*Standby) ProtoMessage() {}
 
 func (x *Standby) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +628,7 @@ func (x *Standby) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standby.ProtoReflect.Descriptor instead.
 func (*Standby) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Standby) GetNodeId() string {
@@ -603,7 +664,7 @@ type CopySizes struct {
 
 func (x *CopySizes) Reset() {
 	*x = CopySizes{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +676,7 @@ func (x *CopySizes) String() string {
 func (*CopySizes) ProtoMessage() {}
 
 func (x *CopySizes) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +689,7 @@ func (x *CopySizes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopySizes.ProtoReflect.Descriptor instead.
 func (*CopySizes) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CopySizes) GetSurvey() uint64 {
@@ -721,7 +782,7 @@ type Load struct {
 
 func (x *Load) Reset() {
 	*x = Load{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +794,7 @@ func (x *Load) String() string {
 func (*Load) ProtoMessage() {}
 
 func (x *Load) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +807,7 @@ func (x *Load) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Load.ProtoReflect.Descriptor instead.
 func (*Load) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Load) GetReadsPerSecond() float64 {
@@ -884,7 +945,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +957,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +970,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HeartbeatResponse) GetTableVersion() uint64 {
@@ -1018,7 +1079,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1091,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1104,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Clocks) GetWallFrom() int64 {
@@ -1095,7 +1156,7 @@ type TransferLimits struct {
 
 func (x *TransferLimits) Reset() {
 	*x = TransferLimits{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1168,7 @@ func (x *TransferLimits) String() string {
 func (*TransferLimits) ProtoMessage() {}
 
 func (x *TransferLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1181,7 @@ func (x *TransferLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLimits.ProtoReflect.Descriptor instead.
 func (*TransferLimits) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TransferLimits) GetBytesPerSecond() uint64 {
@@ -1171,7 +1232,7 @@ type Handover struct {
 
 func (x *Handover) Reset() {
 	*x = Handover{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1183,7 +1244,7 @@ func (x *Handover) String() string {
 func (*Handover) ProtoMessage() {}
 
 func (x *Handover) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1196,7 +1257,7 @@ func (x *Handover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handover.ProtoReflect.Descriptor instead.
 func (*Handover) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Handover) GetPartition() uint32 {
@@ -1233,7 +1294,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1306,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1319,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LocateRequest) GetTarget() isLocateRequest_Target {
@@ -1314,7 +1375,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1387,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1400,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LocateResponse) GetPartition() *Partition {
@@ -1380,7 +1441,7 @@ type WatchRingRequest struct {
 
 func (x *WatchRingRequest) Reset() {
 	*x = WatchRingRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1453,7 @@ func (x *WatchRingRequest) String() string {
 func (*WatchRingRequest) ProtoMessage() {}
 
 func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1466,7 @@ func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRingRequest.ProtoReflect.Descriptor instead.
 func (*WatchRingRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WatchRingRequest) GetFromVersion() uint64 {
@@ -1430,7 +1491,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1442,7 +1503,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1516,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
 }
 
 type GetClusterResponse struct {
@@ -1485,7 +1546,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1558,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1571,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetClusterResponse) GetSettings() *Settings {
@@ -1658,7 +1719,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1670,7 +1731,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1683,7 +1744,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Level) GetNow() uint32 {
@@ -1717,7 +1778,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1729,7 +1790,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1742,7 +1803,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaiseLevelRequest) GetClusterId() string {
@@ -1768,7 +1829,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1780,7 +1841,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1793,7 +1854,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaiseLevelResponse) GetLevel() *Level {
@@ -1818,7 +1879,7 @@ type CoordinatorInfo struct {
 
 func (x *CoordinatorInfo) Reset() {
 	*x = CoordinatorInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1830,7 +1891,7 @@ func (x *CoordinatorInfo) String() string {
 func (*CoordinatorInfo) ProtoMessage() {}
 
 func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1843,7 +1904,7 @@ func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorInfo.ProtoReflect.Descriptor instead.
 func (*CoordinatorInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CoordinatorInfo) GetId() string {
@@ -1918,7 +1979,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1930,7 +1991,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1943,7 +2004,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NodeInfo) GetMember() *Member {
@@ -2058,13 +2119,14 @@ type GatewayInfo struct {
 	LastHeartbeatMillisAgo uint64                 `protobuf:"varint,3,opt,name=last_heartbeat_millis_ago,json=lastHeartbeatMillisAgo,proto3" json:"last_heartbeat_millis_ago,omitempty"`
 	StartedUnixMillis      int64                  `protobuf:"varint,4,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                    // as in RegisterRequest
+	NearReads              *NearReads             `protobuf:"bytes,34,opt,name=near_reads,json=nearReads,proto3" json:"near_reads,omitempty"`                           // absent: the gateway has no zone
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
 
 func (x *GatewayInfo) Reset() {
 	*x = GatewayInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2138,7 @@ func (x *GatewayInfo) String() string {
 func (*GatewayInfo) ProtoMessage() {}
 
 func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2151,7 @@ func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayInfo.ProtoReflect.Descriptor instead.
 func (*GatewayInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GatewayInfo) GetId() string {
@@ -2127,6 +2189,13 @@ func (x *GatewayInfo) GetNewestLevel() uint32 {
 	return 0
 }
 
+func (x *GatewayInfo) GetNearReads() *NearReads {
+	if x != nil {
+		return x.NearReads
+	}
+	return nil
+}
+
 type PartitionProblem struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2138,7 +2207,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2219,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2232,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PartitionProblem) GetPartition() uint32 {
@@ -2200,7 +2269,7 @@ type ChangePartitionRequest struct {
 
 func (x *ChangePartitionRequest) Reset() {
 	*x = ChangePartitionRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2281,7 @@ func (x *ChangePartitionRequest) String() string {
 func (*ChangePartitionRequest) ProtoMessage() {}
 
 func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2294,7 @@ func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangePartitionRequest) GetClusterId() string {
@@ -2273,7 +2342,7 @@ type ChangePartitionResponse struct {
 
 func (x *ChangePartitionResponse) Reset() {
 	*x = ChangePartitionResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2354,7 @@ func (x *ChangePartitionResponse) String() string {
 func (*ChangePartitionResponse) ProtoMessage() {}
 
 func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2367,7 @@ func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangePartitionResponse) GetDecided() *Partition {
@@ -2326,7 +2395,7 @@ type ChangePartitionsRequest struct {
 
 func (x *ChangePartitionsRequest) Reset() {
 	*x = ChangePartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2407,7 @@ func (x *ChangePartitionsRequest) String() string {
 func (*ChangePartitionsRequest) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2420,7 @@ func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangePartitionsRequest) GetClusterId() string {
@@ -2385,7 +2454,7 @@ type ChangePartitionsResponse struct {
 
 func (x *ChangePartitionsResponse) Reset() {
 	*x = ChangePartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2397,7 +2466,7 @@ func (x *ChangePartitionsResponse) String() string {
 func (*ChangePartitionsResponse) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2410,7 +2479,7 @@ func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangePartitionsResponse) GetResults() []*ChangePartitionsResponse_Result {
@@ -2437,7 +2506,7 @@ type RecoverPartitionsRequest struct {
 
 func (x *RecoverPartitionsRequest) Reset() {
 	*x = RecoverPartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2449,7 +2518,7 @@ func (x *RecoverPartitionsRequest) String() string {
 func (*RecoverPartitionsRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2462,7 +2531,7 @@ func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecoverPartitionsRequest) GetClusterId() string {
@@ -2489,7 +2558,7 @@ type RecoverPartitionsResponse struct {
 
 func (x *RecoverPartitionsResponse) Reset() {
 	*x = RecoverPartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2570,7 @@ func (x *RecoverPartitionsResponse) String() string {
 func (*RecoverPartitionsResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2583,7 @@ func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecoverPartitionsResponse) GetResults() []*RecoverPartitionsResponse_Result {
@@ -2541,7 +2610,7 @@ type GetClusterResponse_MemberIdentity struct {
 
 func (x *GetClusterResponse_MemberIdentity) Reset() {
 	*x = GetClusterResponse_MemberIdentity{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2622,7 @@ func (x *GetClusterResponse_MemberIdentity) String() string {
 func (*GetClusterResponse_MemberIdentity) ProtoMessage() {}
 
 func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2635,7 @@ func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use GetClusterResponse_MemberIdentity.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_MemberIdentity) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15, 0}
 }
 
 func (x *GetClusterResponse_MemberIdentity) GetMember() string {
@@ -2595,7 +2664,7 @@ type GetClusterResponse_Clash struct {
 
 func (x *GetClusterResponse_Clash) Reset() {
 	*x = GetClusterResponse_Clash{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2607,7 +2676,7 @@ func (x *GetClusterResponse_Clash) String() string {
 func (*GetClusterResponse_Clash) ProtoMessage() {}
 
 func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2620,7 +2689,7 @@ func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse_Clash.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_Clash) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14, 1}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15, 1}
 }
 
 func (x *GetClusterResponse_Clash) GetMember() string {
@@ -2655,7 +2724,7 @@ type ChangePartitionsRequest_Change struct {
 
 func (x *ChangePartitionsRequest_Change) Reset() {
 	*x = ChangePartitionsRequest_Change{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2736,7 @@ func (x *ChangePartitionsRequest_Change) String() string {
 func (*ChangePartitionsRequest_Change) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2749,7 @@ func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest_Change.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest_Change) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
 }
 
 func (x *ChangePartitionsRequest_Change) GetExpectedEpoch() uint64 {
@@ -2715,7 +2784,7 @@ type ChangePartitionsResponse_Result struct {
 
 func (x *ChangePartitionsResponse_Result) Reset() {
 	*x = ChangePartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2796,7 @@ func (x *ChangePartitionsResponse_Result) String() string {
 func (*ChangePartitionsResponse_Result) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2809,7 @@ func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
 }
 
 func (x *ChangePartitionsResponse_Result) GetDecided() *Partition {
@@ -2776,7 +2845,7 @@ type RecoverPartitionsRequest_Item struct {
 
 func (x *RecoverPartitionsRequest_Item) Reset() {
 	*x = RecoverPartitionsRequest_Item{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +2857,7 @@ func (x *RecoverPartitionsRequest_Item) String() string {
 func (*RecoverPartitionsRequest_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +2870,7 @@ func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27, 0}
 }
 
 func (x *RecoverPartitionsRequest_Item) GetPartition() uint32 {
@@ -2843,7 +2912,7 @@ type RecoverPartitionsResponse_Result struct {
 
 func (x *RecoverPartitionsResponse_Result) Reset() {
 	*x = RecoverPartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2855,7 +2924,7 @@ func (x *RecoverPartitionsResponse_Result) String() string {
 func (*RecoverPartitionsResponse_Result) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2868,7 +2937,7 @@ func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{28, 0}
 }
 
 func (x *RecoverPartitionsResponse_Result) GetDecided() *Partition {
@@ -2907,7 +2976,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xf8\b\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xac\t\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -2943,7 +3012,15 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x0erefusing_peers\x184 \x03(\tR\rrefusingPeers\x122\n" +
 	"\n" +
 	"copy_sizes\x18Z \x01(\v2\x13.kring.v1.CopySizesR\tcopySizes\x12-\n" +
-	"\bstandbys\x18d \x03(\v2\x11.kring.v1.StandbyR\bstandbys\"B\n" +
+	"\bstandbys\x18d \x03(\v2\x11.kring.v1.StandbyR\bstandbys\x122\n" +
+	"\n" +
+	"near_reads\x18h \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\"\x9b\x01\n" +
+	"\tNearReads\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12=\n" +
+	"\boutcomes\x18\x02 \x03(\v2!.kring.v1.NearReads.OutcomesEntryR\boutcomes\x1a;\n" +
+	"\rOutcomesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"B\n" +
 	"\aStandby\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1e\n" +
 	"\n" +
@@ -3094,13 +3171,15 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\vstanding_by\x18\x0e \x01(\rR\n" +
 	"standingBy\x12.\n" +
 	"\x13started_unix_millis\x18\r \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xce\x01\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\x82\x02\n" +
 	"\vGatewayInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fhttp_address\x18\x02 \x01(\tR\vhttpAddress\x129\n" +
 	"\x19last_heartbeat_millis_ago\x18\x03 \x01(\x04R\x16lastHeartbeatMillisAgo\x12.\n" +
 	"\x13started_unix_millis\x18\x04 \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\x83\x02\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x122\n" +
+	"\n" +
+	"near_reads\x18\" \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\"\x83\x02\n" +
 	"\x10PartitionProblem\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x123\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1f.kring.v1.PartitionProblem.KindR\x04kind\x12*\n" +
@@ -3183,136 +3262,141 @@ func file_kring_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_kring_v1_coordinator_proto_goTypes = []any{
 	(HeartbeatRole)(0),                        // 0: kring.v1.HeartbeatRole
 	(PartitionProblem_Kind)(0),                // 1: kring.v1.PartitionProblem.Kind
 	(*RegisterRequest)(nil),                   // 2: kring.v1.RegisterRequest
 	(*RegisterResponse)(nil),                  // 3: kring.v1.RegisterResponse
 	(*HeartbeatRequest)(nil),                  // 4: kring.v1.HeartbeatRequest
-	(*Standby)(nil),                           // 5: kring.v1.Standby
-	(*CopySizes)(nil),                         // 6: kring.v1.CopySizes
-	(*Load)(nil),                              // 7: kring.v1.Load
-	(*HeartbeatResponse)(nil),                 // 8: kring.v1.HeartbeatResponse
-	(*Clocks)(nil),                            // 9: kring.v1.Clocks
-	(*TransferLimits)(nil),                    // 10: kring.v1.TransferLimits
-	(*Handover)(nil),                          // 11: kring.v1.Handover
-	(*LocateRequest)(nil),                     // 12: kring.v1.LocateRequest
-	(*LocateResponse)(nil),                    // 13: kring.v1.LocateResponse
-	(*WatchRingRequest)(nil),                  // 14: kring.v1.WatchRingRequest
-	(*GetClusterRequest)(nil),                 // 15: kring.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),                // 16: kring.v1.GetClusterResponse
-	(*Level)(nil),                             // 17: kring.v1.Level
-	(*RaiseLevelRequest)(nil),                 // 18: kring.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),                // 19: kring.v1.RaiseLevelResponse
-	(*CoordinatorInfo)(nil),                   // 20: kring.v1.CoordinatorInfo
-	(*NodeInfo)(nil),                          // 21: kring.v1.NodeInfo
-	(*GatewayInfo)(nil),                       // 22: kring.v1.GatewayInfo
-	(*PartitionProblem)(nil),                  // 23: kring.v1.PartitionProblem
-	(*ChangePartitionRequest)(nil),            // 24: kring.v1.ChangePartitionRequest
-	(*ChangePartitionResponse)(nil),           // 25: kring.v1.ChangePartitionResponse
-	(*ChangePartitionsRequest)(nil),           // 26: kring.v1.ChangePartitionsRequest
-	(*ChangePartitionsResponse)(nil),          // 27: kring.v1.ChangePartitionsResponse
-	(*RecoverPartitionsRequest)(nil),          // 28: kring.v1.RecoverPartitionsRequest
-	(*RecoverPartitionsResponse)(nil),         // 29: kring.v1.RecoverPartitionsResponse
-	(*GetClusterResponse_MemberIdentity)(nil), // 30: kring.v1.GetClusterResponse.MemberIdentity
-	(*GetClusterResponse_Clash)(nil),          // 31: kring.v1.GetClusterResponse.Clash
-	(*ChangePartitionsRequest_Change)(nil),    // 32: kring.v1.ChangePartitionsRequest.Change
-	(*ChangePartitionsResponse_Result)(nil),   // 33: kring.v1.ChangePartitionsResponse.Result
-	(*RecoverPartitionsRequest_Item)(nil),     // 34: kring.v1.RecoverPartitionsRequest.Item
-	(*RecoverPartitionsResponse_Result)(nil),  // 35: kring.v1.RecoverPartitionsResponse.Result
-	(*Member)(nil),                            // 36: kring.v1.Member
-	(*TransferProgress)(nil),                  // 37: kring.v1.TransferProgress
-	(*LatencyCounts)(nil),                     // 38: kring.v1.LatencyCounts
-	(*Concern)(nil),                           // 39: kring.v1.Concern
-	(*Stall)(nil),                             // 40: kring.v1.Stall
-	(*Delays)(nil),                            // 41: kring.v1.Delays
-	(*HeavyKey)(nil),                          // 42: kring.v1.HeavyKey
-	(*AccessList)(nil),                        // 43: kring.v1.AccessList
-	(*Replica)(nil),                           // 44: kring.v1.Replica
-	(*Partition)(nil),                         // 45: kring.v1.Partition
-	(*Settings)(nil),                          // 46: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 47: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 48: kring.v1.Wait
-	(*Sidelining)(nil),                        // 49: kring.v1.Sidelining
-	(*Balance)(nil),                           // 50: kring.v1.Balance
-	(ErrorCode)(0),                            // 51: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 52: kring.v1.WatchRingResponse
+	(*NearReads)(nil),                         // 5: kring.v1.NearReads
+	(*Standby)(nil),                           // 6: kring.v1.Standby
+	(*CopySizes)(nil),                         // 7: kring.v1.CopySizes
+	(*Load)(nil),                              // 8: kring.v1.Load
+	(*HeartbeatResponse)(nil),                 // 9: kring.v1.HeartbeatResponse
+	(*Clocks)(nil),                            // 10: kring.v1.Clocks
+	(*TransferLimits)(nil),                    // 11: kring.v1.TransferLimits
+	(*Handover)(nil),                          // 12: kring.v1.Handover
+	(*LocateRequest)(nil),                     // 13: kring.v1.LocateRequest
+	(*LocateResponse)(nil),                    // 14: kring.v1.LocateResponse
+	(*WatchRingRequest)(nil),                  // 15: kring.v1.WatchRingRequest
+	(*GetClusterRequest)(nil),                 // 16: kring.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),                // 17: kring.v1.GetClusterResponse
+	(*Level)(nil),                             // 18: kring.v1.Level
+	(*RaiseLevelRequest)(nil),                 // 19: kring.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),                // 20: kring.v1.RaiseLevelResponse
+	(*CoordinatorInfo)(nil),                   // 21: kring.v1.CoordinatorInfo
+	(*NodeInfo)(nil),                          // 22: kring.v1.NodeInfo
+	(*GatewayInfo)(nil),                       // 23: kring.v1.GatewayInfo
+	(*PartitionProblem)(nil),                  // 24: kring.v1.PartitionProblem
+	(*ChangePartitionRequest)(nil),            // 25: kring.v1.ChangePartitionRequest
+	(*ChangePartitionResponse)(nil),           // 26: kring.v1.ChangePartitionResponse
+	(*ChangePartitionsRequest)(nil),           // 27: kring.v1.ChangePartitionsRequest
+	(*ChangePartitionsResponse)(nil),          // 28: kring.v1.ChangePartitionsResponse
+	(*RecoverPartitionsRequest)(nil),          // 29: kring.v1.RecoverPartitionsRequest
+	(*RecoverPartitionsResponse)(nil),         // 30: kring.v1.RecoverPartitionsResponse
+	nil,                                       // 31: kring.v1.NearReads.OutcomesEntry
+	(*GetClusterResponse_MemberIdentity)(nil), // 32: kring.v1.GetClusterResponse.MemberIdentity
+	(*GetClusterResponse_Clash)(nil),          // 33: kring.v1.GetClusterResponse.Clash
+	(*ChangePartitionsRequest_Change)(nil),    // 34: kring.v1.ChangePartitionsRequest.Change
+	(*ChangePartitionsResponse_Result)(nil),   // 35: kring.v1.ChangePartitionsResponse.Result
+	(*RecoverPartitionsRequest_Item)(nil),     // 36: kring.v1.RecoverPartitionsRequest.Item
+	(*RecoverPartitionsResponse_Result)(nil),  // 37: kring.v1.RecoverPartitionsResponse.Result
+	(*Member)(nil),                            // 38: kring.v1.Member
+	(*TransferProgress)(nil),                  // 39: kring.v1.TransferProgress
+	(*LatencyCounts)(nil),                     // 40: kring.v1.LatencyCounts
+	(*Concern)(nil),                           // 41: kring.v1.Concern
+	(*Stall)(nil),                             // 42: kring.v1.Stall
+	(*Delays)(nil),                            // 43: kring.v1.Delays
+	(*HeavyKey)(nil),                          // 44: kring.v1.HeavyKey
+	(*AccessList)(nil),                        // 45: kring.v1.AccessList
+	(*Replica)(nil),                           // 46: kring.v1.Replica
+	(*Partition)(nil),                         // 47: kring.v1.Partition
+	(*Settings)(nil),                          // 48: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 49: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 50: kring.v1.Wait
+	(*Sidelining)(nil),                        // 51: kring.v1.Sidelining
+	(*Balance)(nil),                           // 52: kring.v1.Balance
+	(ErrorCode)(0),                            // 53: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 54: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
-	36, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
+	38, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
 	0,  // 1: kring.v1.HeartbeatRequest.role:type_name -> kring.v1.HeartbeatRole
-	7,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
-	37, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
-	38, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
-	39, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
-	40, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	41, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
-	6,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
-	5,  // 9: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
-	42, // 10: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
-	42, // 11: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
-	11, // 12: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	10, // 13: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	9,  // 14: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	43, // 15: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	44, // 16: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	45, // 17: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	36, // 18: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	46, // 19: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	20, // 20: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	21, // 21: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	22, // 22: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	23, // 23: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	17, // 24: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	30, // 25: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	31, // 26: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	47, // 27: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	39, // 28: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	48, // 29: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	49, // 30: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	50, // 31: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
-	17, // 32: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	36, // 33: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	7,  // 34: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 35: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	45, // 36: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	44, // 37: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	45, // 38: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	44, // 39: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	32, // 40: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	33, // 41: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	34, // 42: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	35, // 43: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	45, // 44: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	45, // 45: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	51, // 46: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	44, // 47: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	45, // 48: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	51, // 49: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 50: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 51: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	12, // 52: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	14, // 53: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	15, // 54: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	24, // 55: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	26, // 56: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	28, // 57: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	18, // 58: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 59: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	8,  // 60: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	13, // 61: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	52, // 62: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	16, // 63: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	25, // 64: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	27, // 65: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	29, // 66: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	19, // 67: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	59, // [59:68] is the sub-list for method output_type
-	50, // [50:59] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	8,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
+	39, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
+	40, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
+	41, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	42, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	43, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	7,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
+	6,  // 9: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
+	5,  // 10: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
+	31, // 11: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
+	44, // 12: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
+	44, // 13: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
+	12, // 14: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	11, // 15: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	10, // 16: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	45, // 17: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	46, // 18: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	47, // 19: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	38, // 20: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	48, // 21: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	21, // 22: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	22, // 23: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	23, // 24: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	24, // 25: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	18, // 26: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	32, // 27: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	33, // 28: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	49, // 29: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	41, // 30: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	50, // 31: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	51, // 32: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	52, // 33: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
+	18, // 34: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	38, // 35: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	8,  // 36: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	5,  // 37: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
+	1,  // 38: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	47, // 39: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	46, // 40: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	47, // 41: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	46, // 42: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	34, // 43: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	35, // 44: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	36, // 45: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	37, // 46: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	47, // 47: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	47, // 48: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	53, // 49: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	46, // 50: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	47, // 51: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	53, // 52: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 53: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 54: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	13, // 55: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	15, // 56: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	16, // 57: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	25, // 58: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	27, // 59: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	29, // 60: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	19, // 61: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 62: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	9,  // 63: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	14, // 64: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	54, // 65: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	17, // 66: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	26, // 67: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	28, // 68: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	30, // 69: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	20, // 70: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	62, // [62:71] is the sub-list for method output_type
+	53, // [53:62] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3328,7 +3412,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
-	file_kring_v1_coordinator_proto_msgTypes[10].OneofWrappers = []any{
+	file_kring_v1_coordinator_proto_msgTypes[11].OneofWrappers = []any{
 		(*LocateRequest_Key)(nil),
 		(*LocateRequest_Partition)(nil),
 	}
@@ -3338,7 +3422,7 @@ func file_kring_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_proto_rawDesc), len(file_kring_v1_coordinator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -85,6 +85,59 @@ func (Op) EnumDescriptor() ([]byte, []int) {
 	return file_kring_v1_data_proto_rawDescGZIP(), []int{0}
 }
 
+// NearRefusal says why a node does not answer a near read.
+type NearRefusal int32
+
+const (
+	NearRefusal_NEAR_REFUSAL_UNSPECIFIED NearRefusal = 0
+	NearRefusal_NEAR_REFUSAL_NO_LEASE    NearRefusal = 1 // it is no follower with a near lease
+	NearRefusal_NEAR_REFUSAL_WRITTEN     NearRefusal = 2 // a write or a transaction may have changed the key
+	NearRefusal_NEAR_REFUSAL_EXPIRED     NearRefusal = 3 // only the primary may say that the key is gone
+)
+
+// Enum value maps for NearRefusal.
+var (
+	NearRefusal_name = map[int32]string{
+		0: "NEAR_REFUSAL_UNSPECIFIED",
+		1: "NEAR_REFUSAL_NO_LEASE",
+		2: "NEAR_REFUSAL_WRITTEN",
+		3: "NEAR_REFUSAL_EXPIRED",
+	}
+	NearRefusal_value = map[string]int32{
+		"NEAR_REFUSAL_UNSPECIFIED": 0,
+		"NEAR_REFUSAL_NO_LEASE":    1,
+		"NEAR_REFUSAL_WRITTEN":     2,
+		"NEAR_REFUSAL_EXPIRED":     3,
+	}
+)
+
+func (x NearRefusal) Enum() *NearRefusal {
+	p := new(NearRefusal)
+	*p = x
+	return p
+}
+
+func (x NearRefusal) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (NearRefusal) Descriptor() protoreflect.EnumDescriptor {
+	return file_kring_v1_data_proto_enumTypes[1].Descriptor()
+}
+
+func (NearRefusal) Type() protoreflect.EnumType {
+	return &file_kring_v1_data_proto_enumTypes[1]
+}
+
+func (x NearRefusal) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use NearRefusal.Descriptor instead.
+func (NearRefusal) EnumDescriptor() ([]byte, []int) {
+	return file_kring_v1_data_proto_rawDescGZIP(), []int{1}
+}
+
 type BatchRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -210,7 +263,10 @@ type Request struct {
 	ReserveExtraMillis uint32 `protobuf:"varint,81,opt,name=reserve_extra_millis,json=reserveExtraMillis,proto3" json:"reserve_extra_millis,omitempty"`
 	// A transaction of gets within one partition returns Response.State.guard. If it reserves, it may ask for 10 s instead. Any
 	// other transaction may have 100,000 parts. From cluster level 8 on.
-	Guarded       bool `protobuf:"varint,100,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	Guarded bool `protobuf:"varint,100,opt,name=guarded,proto3" json:"guarded,omitempty"`
+	// get, head: the sender takes the node for a follower in its own zone. The node answers if it can prove that its copy of the key
+	// is current. Otherwise it returns NOT_PRIMARY with Response.near_refusal. From cluster level 9 on.
+	Near          bool `protobuf:"varint,104,opt,name=near,proto3" json:"near,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,6 +462,13 @@ func (x *Request) GetGuarded() bool {
 	return false
 }
 
+func (x *Request) GetNear() bool {
+	if x != nil {
+		return x.Near
+	}
+	return false
+}
+
 // Attributes are stored with a value and returned with it.
 type Attributes struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -587,6 +650,7 @@ type Response struct {
 	// transact, if nothing was logged: the states of the parts that are gets or have a condition, in their order. All are
 	// of the same moment.
 	States        []*Response_State `protobuf:"bytes,16,rep,name=states,proto3" json:"states,omitempty"`
+	NearRefusal   NearRefusal       `protobuf:"varint,20,opt,name=near_refusal,json=nearRefusal,proto3,enum=kring.v1.NearRefusal" json:"near_refusal,omitempty"` // with NOT_PRIMARY, to Request.near
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -731,6 +795,13 @@ func (x *Response) GetStates() []*Response_State {
 		return x.States
 	}
 	return nil
+}
+
+func (x *Response) GetNearRefusal() NearRefusal {
+	if x != nil {
+		return x.NearRefusal
+	}
+	return NearRefusal_NEAR_REFUSAL_UNSPECIFIED
 }
 
 type CountCopiesRequest struct {
@@ -1916,7 +1987,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\x97\b\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xab\b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -1946,7 +2017,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"read_limit\x18P \x01(\rR\treadLimit\x120\n" +
 	"\x14reserve_extra_millis\x18Q \x01(\rR\x12reserveExtraMillis\x12\x18\n" +
-	"\aguarded\x18d \x01(\bR\aguarded\x1a\xfa\x01\n" +
+	"\aguarded\x18d \x01(\bR\aguarded\x12\x12\n" +
+	"\x04near\x18h \x01(\bR\x04near\x1a\xfa\x01\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -1974,7 +2046,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\tif_absent\x18\x03 \x01(\bR\bifAbsent\x12&\n" +
 	"\x0fif_not_versions\x18\x04 \x03(\x04R\rifNotVersions\x12!\n" +
 	"\fabsent_since\x18\x05 \x01(\x04R\vabsentSince\x12\x16\n" +
-	"\x06guards\x18\x06 \x03(\x06R\x06guards\"\xb1\x06\n" +
+	"\x06guards\x18\x06 \x03(\x06R\x06guards\"\xeb\x06\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12'\n" +
 	"\x04code\x18\x02 \x01(\x0e2\x13.kring.v1.ErrorCodeR\x04code\x12\x18\n" +
@@ -1996,7 +2068,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"ttl_millis\x18\x0e \x01(\x04R\tttlMillis\x12\x1c\n" +
 	"\tforgotten\x18\x0f \x01(\bR\tforgotten\x120\n" +
-	"\x06states\x18\x10 \x03(\v2\x18.kring.v1.Response.StateR\x06states\x1a\x86\x02\n" +
+	"\x06states\x18\x10 \x03(\v2\x18.kring.v1.Response.StateR\x06states\x128\n" +
+	"\fnear_refusal\x18\x14 \x01(\x0e2\x15.kring.v1.NearRefusalR\vnearRefusal\x1a\x86\x02\n" +
 	"\x05State\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
@@ -2105,7 +2178,12 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\tOP_DELETE\x10\x04\x12\x10\n" +
 	"\fOP_INCREMENT\x10\x05\x12\x0f\n" +
 	"\vOP_TRANSACT\x10\x06\x12\f\n" +
-	"\bOP_TOUCH\x10\a2\x82\x03\n" +
+	"\bOP_TOUCH\x10\a*z\n" +
+	"\vNearRefusal\x12\x1c\n" +
+	"\x18NEAR_REFUSAL_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15NEAR_REFUSAL_NO_LEASE\x10\x01\x12\x18\n" +
+	"\x14NEAR_REFUSAL_WRITTEN\x10\x02\x12\x18\n" +
+	"\x14NEAR_REFUSAL_EXPIRED\x10\x032\x82\x03\n" +
 	"\vDataService\x12<\n" +
 	"\x05Batch\x12\x16.kring.v1.BatchRequest\x1a\x17.kring.v1.BatchResponse(\x010\x01\x12/\n" +
 	"\x06Single\x12\x11.kring.v1.Request\x1a\x12.kring.v1.Response\x12J\n" +
@@ -2126,82 +2204,84 @@ func file_kring_v1_data_proto_rawDescGZIP() []byte {
 	return file_kring_v1_data_proto_rawDescData
 }
 
-var file_kring_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_kring_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_kring_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_kring_v1_data_proto_goTypes = []any{
 	(Op)(0),                          // 0: kring.v1.Op
-	(*BatchRequest)(nil),             // 1: kring.v1.BatchRequest
-	(*BatchResponse)(nil),            // 2: kring.v1.BatchResponse
-	(*Request)(nil),                  // 3: kring.v1.Request
-	(*Attributes)(nil),               // 4: kring.v1.Attributes
-	(*Condition)(nil),                // 5: kring.v1.Condition
-	(*Response)(nil),                 // 6: kring.v1.Response
-	(*CountCopiesRequest)(nil),       // 7: kring.v1.CountCopiesRequest
-	(*CountCopiesResponse)(nil),      // 8: kring.v1.CountCopiesResponse
-	(*ScanRequest)(nil),              // 9: kring.v1.ScanRequest
-	(*ScanResponse)(nil),             // 10: kring.v1.ScanResponse
-	(*GetBusyRequest)(nil),           // 11: kring.v1.GetBusyRequest
-	(*GetBusyResponse)(nil),          // 12: kring.v1.GetBusyResponse
-	(*NoteBusyRequest)(nil),          // 13: kring.v1.NoteBusyRequest
-	(*NoteBusyResponse)(nil),         // 14: kring.v1.NoteBusyResponse
-	(*Request_Part)(nil),             // 15: kring.v1.Request.Part
-	nil,                              // 16: kring.v1.Attributes.MetadataEntry
-	(*Response_State)(nil),           // 17: kring.v1.Response.State
-	(*CountCopiesResponse_Copy)(nil), // 18: kring.v1.CountCopiesResponse.Copy
-	(*ScanRequest_Partition)(nil),    // 19: kring.v1.ScanRequest.Partition
-	(*ScanResponse_Item)(nil),        // 20: kring.v1.ScanResponse.Item
-	(*ScanResponse_Refusal)(nil),     // 21: kring.v1.ScanResponse.Refusal
-	(*GetBusyResponse_Busy)(nil),     // 22: kring.v1.GetBusyResponse.Busy
-	(*GetBusyResponse_Gateway)(nil),  // 23: kring.v1.GetBusyResponse.Gateway
-	(ErrorCode)(0),                   // 24: kring.v1.ErrorCode
-	(*Partition)(nil),                // 25: kring.v1.Partition
+	(NearRefusal)(0),                 // 1: kring.v1.NearRefusal
+	(*BatchRequest)(nil),             // 2: kring.v1.BatchRequest
+	(*BatchResponse)(nil),            // 3: kring.v1.BatchResponse
+	(*Request)(nil),                  // 4: kring.v1.Request
+	(*Attributes)(nil),               // 5: kring.v1.Attributes
+	(*Condition)(nil),                // 6: kring.v1.Condition
+	(*Response)(nil),                 // 7: kring.v1.Response
+	(*CountCopiesRequest)(nil),       // 8: kring.v1.CountCopiesRequest
+	(*CountCopiesResponse)(nil),      // 9: kring.v1.CountCopiesResponse
+	(*ScanRequest)(nil),              // 10: kring.v1.ScanRequest
+	(*ScanResponse)(nil),             // 11: kring.v1.ScanResponse
+	(*GetBusyRequest)(nil),           // 12: kring.v1.GetBusyRequest
+	(*GetBusyResponse)(nil),          // 13: kring.v1.GetBusyResponse
+	(*NoteBusyRequest)(nil),          // 14: kring.v1.NoteBusyRequest
+	(*NoteBusyResponse)(nil),         // 15: kring.v1.NoteBusyResponse
+	(*Request_Part)(nil),             // 16: kring.v1.Request.Part
+	nil,                              // 17: kring.v1.Attributes.MetadataEntry
+	(*Response_State)(nil),           // 18: kring.v1.Response.State
+	(*CountCopiesResponse_Copy)(nil), // 19: kring.v1.CountCopiesResponse.Copy
+	(*ScanRequest_Partition)(nil),    // 20: kring.v1.ScanRequest.Partition
+	(*ScanResponse_Item)(nil),        // 21: kring.v1.ScanResponse.Item
+	(*ScanResponse_Refusal)(nil),     // 22: kring.v1.ScanResponse.Refusal
+	(*GetBusyResponse_Busy)(nil),     // 23: kring.v1.GetBusyResponse.Busy
+	(*GetBusyResponse_Gateway)(nil),  // 24: kring.v1.GetBusyResponse.Gateway
+	(ErrorCode)(0),                   // 25: kring.v1.ErrorCode
+	(*Partition)(nil),                // 26: kring.v1.Partition
 }
 var file_kring_v1_data_proto_depIdxs = []int32{
-	3,  // 0: kring.v1.BatchRequest.requests:type_name -> kring.v1.Request
-	6,  // 1: kring.v1.BatchResponse.responses:type_name -> kring.v1.Response
+	4,  // 0: kring.v1.BatchRequest.requests:type_name -> kring.v1.Request
+	7,  // 1: kring.v1.BatchResponse.responses:type_name -> kring.v1.Response
 	0,  // 2: kring.v1.Request.op:type_name -> kring.v1.Op
-	4,  // 3: kring.v1.Request.attributes:type_name -> kring.v1.Attributes
-	5,  // 4: kring.v1.Request.condition:type_name -> kring.v1.Condition
-	15, // 5: kring.v1.Request.parts:type_name -> kring.v1.Request.Part
-	16, // 6: kring.v1.Attributes.metadata:type_name -> kring.v1.Attributes.MetadataEntry
-	24, // 7: kring.v1.Response.code:type_name -> kring.v1.ErrorCode
-	4,  // 8: kring.v1.Response.attributes:type_name -> kring.v1.Attributes
-	25, // 9: kring.v1.Response.configuration:type_name -> kring.v1.Partition
-	17, // 10: kring.v1.Response.states:type_name -> kring.v1.Response.State
-	18, // 11: kring.v1.CountCopiesResponse.copies:type_name -> kring.v1.CountCopiesResponse.Copy
-	19, // 12: kring.v1.ScanRequest.partitions:type_name -> kring.v1.ScanRequest.Partition
-	20, // 13: kring.v1.ScanResponse.items:type_name -> kring.v1.ScanResponse.Item
-	21, // 14: kring.v1.ScanResponse.refused:type_name -> kring.v1.ScanResponse.Refusal
-	22, // 15: kring.v1.GetBusyResponse.partitions:type_name -> kring.v1.GetBusyResponse.Busy
-	22, // 16: kring.v1.GetBusyResponse.keys:type_name -> kring.v1.GetBusyResponse.Busy
-	22, // 17: kring.v1.GetBusyResponse.clients:type_name -> kring.v1.GetBusyResponse.Busy
-	22, // 18: kring.v1.GetBusyResponse.prefixes:type_name -> kring.v1.GetBusyResponse.Busy
-	23, // 19: kring.v1.GetBusyResponse.gateways:type_name -> kring.v1.GetBusyResponse.Gateway
-	12, // 20: kring.v1.NoteBusyRequest.busy:type_name -> kring.v1.GetBusyResponse
-	0,  // 21: kring.v1.Request.Part.op:type_name -> kring.v1.Op
-	4,  // 22: kring.v1.Request.Part.attributes:type_name -> kring.v1.Attributes
-	5,  // 23: kring.v1.Request.Part.condition:type_name -> kring.v1.Condition
-	4,  // 24: kring.v1.Response.State.attributes:type_name -> kring.v1.Attributes
-	4,  // 25: kring.v1.ScanResponse.Item.attributes:type_name -> kring.v1.Attributes
-	6,  // 26: kring.v1.ScanResponse.Refusal.answer:type_name -> kring.v1.Response
-	12, // 27: kring.v1.GetBusyResponse.Gateway.busy:type_name -> kring.v1.GetBusyResponse
-	1,  // 28: kring.v1.DataService.Batch:input_type -> kring.v1.BatchRequest
-	3,  // 29: kring.v1.DataService.Single:input_type -> kring.v1.Request
-	7,  // 30: kring.v1.DataService.CountCopies:input_type -> kring.v1.CountCopiesRequest
-	9,  // 31: kring.v1.DataService.Scan:input_type -> kring.v1.ScanRequest
-	11, // 32: kring.v1.DataService.GetBusy:input_type -> kring.v1.GetBusyRequest
-	13, // 33: kring.v1.DataService.NoteBusy:input_type -> kring.v1.NoteBusyRequest
-	2,  // 34: kring.v1.DataService.Batch:output_type -> kring.v1.BatchResponse
-	6,  // 35: kring.v1.DataService.Single:output_type -> kring.v1.Response
-	8,  // 36: kring.v1.DataService.CountCopies:output_type -> kring.v1.CountCopiesResponse
-	10, // 37: kring.v1.DataService.Scan:output_type -> kring.v1.ScanResponse
-	12, // 38: kring.v1.DataService.GetBusy:output_type -> kring.v1.GetBusyResponse
-	14, // 39: kring.v1.DataService.NoteBusy:output_type -> kring.v1.NoteBusyResponse
-	34, // [34:40] is the sub-list for method output_type
-	28, // [28:34] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	5,  // 3: kring.v1.Request.attributes:type_name -> kring.v1.Attributes
+	6,  // 4: kring.v1.Request.condition:type_name -> kring.v1.Condition
+	16, // 5: kring.v1.Request.parts:type_name -> kring.v1.Request.Part
+	17, // 6: kring.v1.Attributes.metadata:type_name -> kring.v1.Attributes.MetadataEntry
+	25, // 7: kring.v1.Response.code:type_name -> kring.v1.ErrorCode
+	5,  // 8: kring.v1.Response.attributes:type_name -> kring.v1.Attributes
+	26, // 9: kring.v1.Response.configuration:type_name -> kring.v1.Partition
+	18, // 10: kring.v1.Response.states:type_name -> kring.v1.Response.State
+	1,  // 11: kring.v1.Response.near_refusal:type_name -> kring.v1.NearRefusal
+	19, // 12: kring.v1.CountCopiesResponse.copies:type_name -> kring.v1.CountCopiesResponse.Copy
+	20, // 13: kring.v1.ScanRequest.partitions:type_name -> kring.v1.ScanRequest.Partition
+	21, // 14: kring.v1.ScanResponse.items:type_name -> kring.v1.ScanResponse.Item
+	22, // 15: kring.v1.ScanResponse.refused:type_name -> kring.v1.ScanResponse.Refusal
+	23, // 16: kring.v1.GetBusyResponse.partitions:type_name -> kring.v1.GetBusyResponse.Busy
+	23, // 17: kring.v1.GetBusyResponse.keys:type_name -> kring.v1.GetBusyResponse.Busy
+	23, // 18: kring.v1.GetBusyResponse.clients:type_name -> kring.v1.GetBusyResponse.Busy
+	23, // 19: kring.v1.GetBusyResponse.prefixes:type_name -> kring.v1.GetBusyResponse.Busy
+	24, // 20: kring.v1.GetBusyResponse.gateways:type_name -> kring.v1.GetBusyResponse.Gateway
+	13, // 21: kring.v1.NoteBusyRequest.busy:type_name -> kring.v1.GetBusyResponse
+	0,  // 22: kring.v1.Request.Part.op:type_name -> kring.v1.Op
+	5,  // 23: kring.v1.Request.Part.attributes:type_name -> kring.v1.Attributes
+	6,  // 24: kring.v1.Request.Part.condition:type_name -> kring.v1.Condition
+	5,  // 25: kring.v1.Response.State.attributes:type_name -> kring.v1.Attributes
+	5,  // 26: kring.v1.ScanResponse.Item.attributes:type_name -> kring.v1.Attributes
+	7,  // 27: kring.v1.ScanResponse.Refusal.answer:type_name -> kring.v1.Response
+	13, // 28: kring.v1.GetBusyResponse.Gateway.busy:type_name -> kring.v1.GetBusyResponse
+	2,  // 29: kring.v1.DataService.Batch:input_type -> kring.v1.BatchRequest
+	4,  // 30: kring.v1.DataService.Single:input_type -> kring.v1.Request
+	8,  // 31: kring.v1.DataService.CountCopies:input_type -> kring.v1.CountCopiesRequest
+	10, // 32: kring.v1.DataService.Scan:input_type -> kring.v1.ScanRequest
+	12, // 33: kring.v1.DataService.GetBusy:input_type -> kring.v1.GetBusyRequest
+	14, // 34: kring.v1.DataService.NoteBusy:input_type -> kring.v1.NoteBusyRequest
+	3,  // 35: kring.v1.DataService.Batch:output_type -> kring.v1.BatchResponse
+	7,  // 36: kring.v1.DataService.Single:output_type -> kring.v1.Response
+	9,  // 37: kring.v1.DataService.CountCopies:output_type -> kring.v1.CountCopiesResponse
+	11, // 38: kring.v1.DataService.Scan:output_type -> kring.v1.ScanResponse
+	13, // 39: kring.v1.DataService.GetBusy:output_type -> kring.v1.GetBusyResponse
+	15, // 40: kring.v1.DataService.NoteBusy:output_type -> kring.v1.NoteBusyResponse
+	35, // [35:41] is the sub-list for method output_type
+	29, // [29:35] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_data_proto_init() }
@@ -2216,7 +2296,7 @@ func file_kring_v1_data_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_data_proto_rawDesc), len(file_kring_v1_data_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,

@@ -32,6 +32,8 @@ type PeerFrame struct {
 	Decided       []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"`                                // the sender has asked for these, and the receiver leads them
 	Messages      []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"`                              // from cluster level 6 on
 	DiskPressure  uint32                 `protobuf:"varint,9,opt,name=disk_pressure,json=diskPressure,proto3" json:"disk_pressure,omitempty"` // of the sender's disk. 1: full; 2: half of its reserve is used too
+	NearRequest   *NearRequest           `protobuf:"bytes,10,opt,name=near_request,json=nearRequest,proto3" json:"near_request,omitempty"`    // only from a node that gets near reads; older releases ignore it
+	NearGrant     *NearGrant             `protobuf:"bytes,11,opt,name=near_grant,json=nearGrant,proto3" json:"near_grant,omitempty"`          // only to a node that has sent a near_request
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,6 +131,150 @@ func (x *PeerFrame) GetDiskPressure() uint32 {
 	return 0
 }
 
+func (x *PeerFrame) GetNearRequest() *NearRequest {
+	if x != nil {
+		return x.NearRequest
+	}
+	return nil
+}
+
+func (x *PeerFrame) GetNearGrant() *NearGrant {
+	if x != nil {
+		return x.NearGrant
+	}
+	return nil
+}
+
+// NearRequest goes from a follower to a primary. It asks for near leases, with which the follower answers reads.
+type NearRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Wants         bool                   `protobuf:"varint,1,opt,name=wants,proto3" json:"wants,omitempty"` // false: it only confirms a grant
+	Taken         uint64                 `protobuf:"varint,2,opt,name=taken,proto3" json:"taken,omitempty"` // number of the newest grant that the sender has taken from the receiver; 0: none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NearRequest) Reset() {
+	*x = NearRequest{}
+	mi := &file_kring_v1_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NearRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NearRequest) ProtoMessage() {}
+
+func (x *NearRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NearRequest.ProtoReflect.Descriptor instead.
+func (*NearRequest) Descriptor() ([]byte, []int) {
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *NearRequest) GetWants() bool {
+	if x != nil {
+		return x.Wants
+	}
+	return false
+}
+
+func (x *NearRequest) GetTaken() uint64 {
+	if x != nil {
+		return x.Taken
+	}
+	return 0
+}
+
+// NearGrant replaces all near leases that the receiver has from the sender.
+type NearGrant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`                        // rises, also across the sender's restarts
+	BootCount     uint64                 `protobuf:"varint,2,opt,name=boot_count,json=bootCount,proto3" json:"boot_count,omitempty"` // of the receiver, when it sent the request
+	AskedAt       int64                  `protobuf:"varint,3,opt,name=asked_at,json=askedAt,proto3" json:"asked_at,omitempty"`       // PeerFrame.sent_at of the request
+	Confirm       bool                   `protobuf:"varint,4,opt,name=confirm,proto3" json:"confirm,omitempty"`                      // the receiver must answer at once, because the sender waits for the end of a lease
+	Leases        []*NearGrant_Lease     `protobuf:"bytes,5,rep,name=leases,proto3" json:"leases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NearGrant) Reset() {
+	*x = NearGrant{}
+	mi := &file_kring_v1_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NearGrant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NearGrant) ProtoMessage() {}
+
+func (x *NearGrant) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NearGrant.ProtoReflect.Descriptor instead.
+func (*NearGrant) Descriptor() ([]byte, []int) {
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NearGrant) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *NearGrant) GetBootCount() uint64 {
+	if x != nil {
+		return x.BootCount
+	}
+	return 0
+}
+
+func (x *NearGrant) GetAskedAt() int64 {
+	if x != nil {
+		return x.AskedAt
+	}
+	return 0
+}
+
+func (x *NearGrant) GetConfirm() bool {
+	if x != nil {
+		return x.Confirm
+	}
+	return false
+}
+
+func (x *NearGrant) GetLeases() []*NearGrant_Lease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
 // TransactionMessage goes from the primary of one partition to the primary of another. Package node/txn explains the
 // kinds and the fields that each of them uses. A message may be lost or arrive twice.
 type TransactionMessage struct {
@@ -154,7 +300,7 @@ type TransactionMessage struct {
 
 func (x *TransactionMessage) Reset() {
 	*x = TransactionMessage{}
-	mi := &file_kring_v1_peer_proto_msgTypes[1]
+	mi := &file_kring_v1_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +312,7 @@ func (x *TransactionMessage) String() string {
 func (*TransactionMessage) ProtoMessage() {}
 
 func (x *TransactionMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[1]
+	mi := &file_kring_v1_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +325,7 @@ func (x *TransactionMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionMessage.ProtoReflect.Descriptor instead.
 func (*TransactionMessage) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{1}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TransactionMessage) GetKind() uint32 {
@@ -302,7 +448,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_kring_v1_peer_proto_msgTypes[2]
+	mi := &file_kring_v1_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -314,7 +460,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[2]
+	mi := &file_kring_v1_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -327,7 +473,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{2}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Hello) GetClusterId() string {
@@ -382,13 +528,14 @@ type Append struct {
 	// To a joiner: after these entries, the log has jumped to the configuration's seq_floor, in this epoch. A version that does not
 	// know this acks the entries, and then fetches a snapshot.
 	JumpEpoch     uint64 `protobuf:"varint,12,opt,name=jump_epoch,json=jumpEpoch,proto3" json:"jump_epoch,omitempty"`
+	Visible       uint64 `protobuf:"varint,13,opt,name=visible,proto3" json:"visible,omitempty"` // to a holder of a near lease: as in NearGrant.Lease
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Append) Reset() {
 	*x = Append{}
-	mi := &file_kring_v1_peer_proto_msgTypes[3]
+	mi := &file_kring_v1_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -400,7 +547,7 @@ func (x *Append) String() string {
 func (*Append) ProtoMessage() {}
 
 func (x *Append) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[3]
+	mi := &file_kring_v1_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -413,7 +560,7 @@ func (x *Append) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Append.ProtoReflect.Descriptor instead.
 func (*Append) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Append) GetPartition() uint32 {
@@ -500,6 +647,13 @@ func (x *Append) GetJumpEpoch() uint64 {
 	return 0
 }
 
+func (x *Append) GetVisible() uint64 {
+	if x != nil {
+		return x.Visible
+	}
+	return 0
+}
+
 // Ack says which part of a partition's log a follower has on disk in an epoch. It grants the primary a lease from
 // sent_at.
 type Ack struct {
@@ -522,7 +676,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_kring_v1_peer_proto_msgTypes[4]
+	mi := &file_kring_v1_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -534,7 +688,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[4]
+	mi := &file_kring_v1_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -547,7 +701,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Ack) GetPartition() uint32 {
@@ -650,7 +804,7 @@ type Beacon struct {
 
 func (x *Beacon) Reset() {
 	*x = Beacon{}
-	mi := &file_kring_v1_peer_proto_msgTypes[5]
+	mi := &file_kring_v1_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +816,7 @@ func (x *Beacon) String() string {
 func (*Beacon) ProtoMessage() {}
 
 func (x *Beacon) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[5]
+	mi := &file_kring_v1_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +829,7 @@ func (x *Beacon) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Beacon.ProtoReflect.Descriptor instead.
 func (*Beacon) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Beacon) GetNumber() uint64 {
@@ -726,7 +880,7 @@ type BeaconAck struct {
 
 func (x *BeaconAck) Reset() {
 	*x = BeaconAck{}
-	mi := &file_kring_v1_peer_proto_msgTypes[6]
+	mi := &file_kring_v1_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +892,7 @@ func (x *BeaconAck) String() string {
 func (*BeaconAck) ProtoMessage() {}
 
 func (x *BeaconAck) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[6]
+	mi := &file_kring_v1_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +905,7 @@ func (x *BeaconAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeaconAck.ProtoReflect.Descriptor instead.
 func (*BeaconAck) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *BeaconAck) GetNumber() uint64 {
@@ -795,7 +949,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_kring_v1_peer_proto_msgTypes[7]
+	mi := &file_kring_v1_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -807,7 +961,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[7]
+	mi := &file_kring_v1_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -820,7 +974,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SnapshotRequest) GetClusterId() string {
@@ -872,7 +1026,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_kring_v1_peer_proto_msgTypes[8]
+	mi := &file_kring_v1_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1038,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[8]
+	mi := &file_kring_v1_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1051,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SnapshotChunk) GetHeader() *SnapshotHeader {
@@ -948,7 +1102,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_kring_v1_peer_proto_msgTypes[9]
+	mi := &file_kring_v1_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1114,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[9]
+	mi := &file_kring_v1_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1127,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SnapshotHeader) GetSeq() uint64 {
@@ -1023,7 +1177,7 @@ type SnapshotItem struct {
 
 func (x *SnapshotItem) Reset() {
 	*x = SnapshotItem{}
-	mi := &file_kring_v1_peer_proto_msgTypes[10]
+	mi := &file_kring_v1_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1035,7 +1189,7 @@ func (x *SnapshotItem) String() string {
 func (*SnapshotItem) ProtoMessage() {}
 
 func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_peer_proto_msgTypes[10]
+	mi := &file_kring_v1_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1048,7 +1202,7 @@ func (x *SnapshotItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotItem.ProtoReflect.Descriptor instead.
 func (*SnapshotItem) Descriptor() ([]byte, []int) {
-	return file_kring_v1_peer_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SnapshotItem) GetKey() []byte {
@@ -1065,11 +1219,95 @@ func (x *SnapshotItem) GetValue() []byte {
 	return nil
 }
 
+type NearGrant_Lease struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Nanos         int64                  `protobuf:"varint,3,opt,name=nanos,proto3" json:"nanos,omitempty"` // how long it lasts from asked_at, by the receiver's clock
+	Committed     uint64                 `protobuf:"varint,4,opt,name=committed,proto3" json:"committed,omitempty"`
+	Visible       uint64                 `protobuf:"varint,5,opt,name=visible,proto3" json:"visible,omitempty"`   // the primary has applied the entries up to here
+	Unlocked      uint64                 `protobuf:"varint,6,opt,name=unlocked,proto3" json:"unlocked,omitempty"` // no entry up to here is a Prepare that still locks keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NearGrant_Lease) Reset() {
+	*x = NearGrant_Lease{}
+	mi := &file_kring_v1_peer_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NearGrant_Lease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NearGrant_Lease) ProtoMessage() {}
+
+func (x *NearGrant_Lease) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_peer_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NearGrant_Lease.ProtoReflect.Descriptor instead.
+func (*NearGrant_Lease) Descriptor() ([]byte, []int) {
+	return file_kring_v1_peer_proto_rawDescGZIP(), []int{2, 0}
+}
+
+func (x *NearGrant_Lease) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *NearGrant_Lease) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *NearGrant_Lease) GetNanos() int64 {
+	if x != nil {
+		return x.Nanos
+	}
+	return 0
+}
+
+func (x *NearGrant_Lease) GetCommitted() uint64 {
+	if x != nil {
+		return x.Committed
+	}
+	return 0
+}
+
+func (x *NearGrant_Lease) GetVisible() uint64 {
+	if x != nil {
+		return x.Visible
+	}
+	return 0
+}
+
+func (x *NearGrant_Lease) GetUnlocked() uint64 {
+	if x != nil {
+		return x.Unlocked
+	}
+	return 0
+}
+
 var File_kring_v1_peer_proto protoreflect.FileDescriptor
 
 const file_kring_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\x86\x03\n" +
+	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\xf4\x03\n" +
 	"\tPeerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.kring.v1.HelloR\x05hello\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12*\n" +
@@ -1080,7 +1318,28 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"beacon_ack\x18\x06 \x01(\v2\x13.kring.v1.BeaconAckR\tbeaconAck\x12-\n" +
 	"\adecided\x18\a \x03(\v2\x13.kring.v1.PartitionR\adecided\x128\n" +
 	"\bmessages\x18\b \x03(\v2\x1c.kring.v1.TransactionMessageR\bmessages\x12#\n" +
-	"\rdisk_pressure\x18\t \x01(\rR\fdiskPressure\"\xb0\x03\n" +
+	"\rdisk_pressure\x18\t \x01(\rR\fdiskPressure\x128\n" +
+	"\fnear_request\x18\n" +
+	" \x01(\v2\x15.kring.v1.NearRequestR\vnearRequest\x122\n" +
+	"\n" +
+	"near_grant\x18\v \x01(\v2\x13.kring.v1.NearGrantR\tnearGrant\"9\n" +
+	"\vNearRequest\x12\x14\n" +
+	"\x05wants\x18\x01 \x01(\bR\x05wants\x12\x14\n" +
+	"\x05taken\x18\x02 \x01(\x04R\x05taken\"\xd2\x02\n" +
+	"\tNearGrant\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1d\n" +
+	"\n" +
+	"boot_count\x18\x02 \x01(\x04R\tbootCount\x12\x19\n" +
+	"\basked_at\x18\x03 \x01(\x03R\aaskedAt\x12\x18\n" +
+	"\aconfirm\x18\x04 \x01(\bR\aconfirm\x121\n" +
+	"\x06leases\x18\x05 \x03(\v2\x19.kring.v1.NearGrant.LeaseR\x06leases\x1a\xa5\x01\n" +
+	"\x05Lease\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
+	"\x05nanos\x18\x03 \x01(\x03R\x05nanos\x12\x1c\n" +
+	"\tcommitted\x18\x04 \x01(\x04R\tcommitted\x12\x18\n" +
+	"\avisible\x18\x05 \x01(\x04R\avisible\x12\x1a\n" +
+	"\bunlocked\x18\x06 \x01(\x04R\bunlocked\"\xb0\x03\n" +
 	"\x12TransactionMessage\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\rR\x04from\x12\x0e\n" +
@@ -1108,7 +1367,7 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"boot_count\x18\x03 \x01(\x04R\tbootCount\x12\x1f\n" +
 	"\vlease_nanos\x18\x04 \x01(\x03R\n" +
 	"leaseNanos\x12\x14\n" +
-	"\x05drift\x18\x05 \x01(\x01R\x05drift\"\xf6\x02\n" +
+	"\x05drift\x18\x05 \x01(\x01R\x05drift\"\x90\x03\n" +
 	"\x06Append\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
@@ -1124,7 +1383,8 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	" \x01(\bR\x06askEnd\x12\x12\n" +
 	"\x04open\x18\v \x01(\bR\x04open\x12\x1d\n" +
 	"\n" +
-	"jump_epoch\x18\f \x01(\x04R\tjumpEpoch\"\xc9\x02\n" +
+	"jump_epoch\x18\f \x01(\x04R\tjumpEpoch\x12\x18\n" +
+	"\avisible\x18\r \x01(\x04R\avisible\"\xc9\x02\n" +
 	"\x03Ack\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
@@ -1197,48 +1457,54 @@ func file_kring_v1_peer_proto_rawDescGZIP() []byte {
 	return file_kring_v1_peer_proto_rawDescData
 }
 
-var file_kring_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_kring_v1_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_kring_v1_peer_proto_goTypes = []any{
 	(*PeerFrame)(nil),          // 0: kring.v1.PeerFrame
-	(*TransactionMessage)(nil), // 1: kring.v1.TransactionMessage
-	(*Hello)(nil),              // 2: kring.v1.Hello
-	(*Append)(nil),             // 3: kring.v1.Append
-	(*Ack)(nil),                // 4: kring.v1.Ack
-	(*Beacon)(nil),             // 5: kring.v1.Beacon
-	(*BeaconAck)(nil),          // 6: kring.v1.BeaconAck
-	(*SnapshotRequest)(nil),    // 7: kring.v1.SnapshotRequest
-	(*SnapshotChunk)(nil),      // 8: kring.v1.SnapshotChunk
-	(*SnapshotHeader)(nil),     // 9: kring.v1.SnapshotHeader
-	(*SnapshotItem)(nil),       // 10: kring.v1.SnapshotItem
-	(*Partition)(nil),          // 11: kring.v1.Partition
-	(*Request_Part)(nil),       // 12: kring.v1.Request.Part
-	(*Response_State)(nil),     // 13: kring.v1.Response.State
-	(*Replica)(nil),            // 14: kring.v1.Replica
+	(*NearRequest)(nil),        // 1: kring.v1.NearRequest
+	(*NearGrant)(nil),          // 2: kring.v1.NearGrant
+	(*TransactionMessage)(nil), // 3: kring.v1.TransactionMessage
+	(*Hello)(nil),              // 4: kring.v1.Hello
+	(*Append)(nil),             // 5: kring.v1.Append
+	(*Ack)(nil),                // 6: kring.v1.Ack
+	(*Beacon)(nil),             // 7: kring.v1.Beacon
+	(*BeaconAck)(nil),          // 8: kring.v1.BeaconAck
+	(*SnapshotRequest)(nil),    // 9: kring.v1.SnapshotRequest
+	(*SnapshotChunk)(nil),      // 10: kring.v1.SnapshotChunk
+	(*SnapshotHeader)(nil),     // 11: kring.v1.SnapshotHeader
+	(*SnapshotItem)(nil),       // 12: kring.v1.SnapshotItem
+	(*NearGrant_Lease)(nil),    // 13: kring.v1.NearGrant.Lease
+	(*Partition)(nil),          // 14: kring.v1.Partition
+	(*Request_Part)(nil),       // 15: kring.v1.Request.Part
+	(*Response_State)(nil),     // 16: kring.v1.Response.State
+	(*Replica)(nil),            // 17: kring.v1.Replica
 }
 var file_kring_v1_peer_proto_depIdxs = []int32{
-	2,  // 0: kring.v1.PeerFrame.hello:type_name -> kring.v1.Hello
-	3,  // 1: kring.v1.PeerFrame.appends:type_name -> kring.v1.Append
-	4,  // 2: kring.v1.PeerFrame.acks:type_name -> kring.v1.Ack
-	5,  // 3: kring.v1.PeerFrame.beacon:type_name -> kring.v1.Beacon
-	6,  // 4: kring.v1.PeerFrame.beacon_ack:type_name -> kring.v1.BeaconAck
-	11, // 5: kring.v1.PeerFrame.decided:type_name -> kring.v1.Partition
-	1,  // 6: kring.v1.PeerFrame.messages:type_name -> kring.v1.TransactionMessage
-	12, // 7: kring.v1.TransactionMessage.parts:type_name -> kring.v1.Request.Part
-	13, // 8: kring.v1.TransactionMessage.states:type_name -> kring.v1.Response.State
-	14, // 9: kring.v1.Hello.replica:type_name -> kring.v1.Replica
-	11, // 10: kring.v1.Append.configuration:type_name -> kring.v1.Partition
-	14, // 11: kring.v1.SnapshotRequest.replica:type_name -> kring.v1.Replica
-	9,  // 12: kring.v1.SnapshotChunk.header:type_name -> kring.v1.SnapshotHeader
-	10, // 13: kring.v1.SnapshotChunk.items:type_name -> kring.v1.SnapshotItem
-	0,  // 14: kring.v1.PeerService.Exchange:input_type -> kring.v1.PeerFrame
-	7,  // 15: kring.v1.PeerService.Snapshot:input_type -> kring.v1.SnapshotRequest
-	0,  // 16: kring.v1.PeerService.Exchange:output_type -> kring.v1.PeerFrame
-	8,  // 17: kring.v1.PeerService.Snapshot:output_type -> kring.v1.SnapshotChunk
-	16, // [16:18] is the sub-list for method output_type
-	14, // [14:16] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	4,  // 0: kring.v1.PeerFrame.hello:type_name -> kring.v1.Hello
+	5,  // 1: kring.v1.PeerFrame.appends:type_name -> kring.v1.Append
+	6,  // 2: kring.v1.PeerFrame.acks:type_name -> kring.v1.Ack
+	7,  // 3: kring.v1.PeerFrame.beacon:type_name -> kring.v1.Beacon
+	8,  // 4: kring.v1.PeerFrame.beacon_ack:type_name -> kring.v1.BeaconAck
+	14, // 5: kring.v1.PeerFrame.decided:type_name -> kring.v1.Partition
+	3,  // 6: kring.v1.PeerFrame.messages:type_name -> kring.v1.TransactionMessage
+	1,  // 7: kring.v1.PeerFrame.near_request:type_name -> kring.v1.NearRequest
+	2,  // 8: kring.v1.PeerFrame.near_grant:type_name -> kring.v1.NearGrant
+	13, // 9: kring.v1.NearGrant.leases:type_name -> kring.v1.NearGrant.Lease
+	15, // 10: kring.v1.TransactionMessage.parts:type_name -> kring.v1.Request.Part
+	16, // 11: kring.v1.TransactionMessage.states:type_name -> kring.v1.Response.State
+	17, // 12: kring.v1.Hello.replica:type_name -> kring.v1.Replica
+	14, // 13: kring.v1.Append.configuration:type_name -> kring.v1.Partition
+	17, // 14: kring.v1.SnapshotRequest.replica:type_name -> kring.v1.Replica
+	11, // 15: kring.v1.SnapshotChunk.header:type_name -> kring.v1.SnapshotHeader
+	12, // 16: kring.v1.SnapshotChunk.items:type_name -> kring.v1.SnapshotItem
+	0,  // 17: kring.v1.PeerService.Exchange:input_type -> kring.v1.PeerFrame
+	9,  // 18: kring.v1.PeerService.Snapshot:input_type -> kring.v1.SnapshotRequest
+	0,  // 19: kring.v1.PeerService.Exchange:output_type -> kring.v1.PeerFrame
+	10, // 20: kring.v1.PeerService.Snapshot:output_type -> kring.v1.SnapshotChunk
+	19, // [19:21] is the sub-list for method output_type
+	17, // [17:19] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_peer_proto_init() }
@@ -1254,7 +1520,7 @@ func file_kring_v1_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_peer_proto_rawDesc), len(file_kring_v1_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

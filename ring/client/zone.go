@@ -1,0 +1,112 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client/internal/near"
+)
+
+// ZoneReads counts the calls of Get and Head of a client with Config.Zone. The first two fields count near reads, which stayed
+// in the zone. The others count reads that went to a primary in another zone, by their reason.
+type ZoneReads struct {
+	Follower uint64 // a follower in the zone has answered
+	Primary  uint64 // the primary is in the zone
+
+	NoCopy  uint64 // the zone has no in-sync copy, or its node is down, sidelined or full
+	NoLease uint64 // the follower could not prove that it is still in sync
+	Written uint64 // the key has just been written, or a transaction has locked it
+	Expired uint64 // the key has expired, which only the primary may say
+	Failed  uint64 // the follower has returned an error, or nothing within 100 ms
+	Avoided uint64 // the follower has recently failed, or was slower than the primaries
+	Level   uint64 // the cluster level is below 9
+}
+
+// ByOutcome returns the counts under the names that metrics and the REST API use, such as "no_lease".
+func (z ZoneReads) ByOutcome() map[string]uint64 {
+	return map[string]uint64{
+		"follower": z.Follower, "primary": z.Primary, "no_copy": z.NoCopy, "no_lease": z.NoLease, "written": z.Written,
+		"expired": z.Expired, "failed": z.Failed, "avoided": z.Avoided, "level": z.Level,
+	}
+}
+
+func zoneReadsOf(c *near.Chooser) ZoneReads {
+	return ZoneReads{
+		Follower: c.Counted(near.Follower), Primary: c.Counted(near.Primary), NoCopy: c.Counted(near.NoCopy),
+		NoLease: c.Counted(near.NoLease), Written: c.Counted(near.Written), Expired: c.Counted(near.Expired),
+		Failed: c.Counted(near.Failed), Avoided: c.Counted(near.Avoided), Level: c.Counted(near.Level),
+	}
+}
+
+// readInZone asks a follower in the client's zone once, if there is one. Unless that answers, it asks the primary.
+func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.Response, error) {
+	t, began := c.cachedRing.Table(), time.Now()
+	q.partition = ring.PartitionOf(q.key, uint32(len(t.Partitions)))
+	q.epoch = t.Partitions[q.partition].Epoch
+	m, known, why := c.near.Choose(t, &t.Partitions[q.partition], began)
+	if m != nil {
+		o := c.askFollower(ctx, q, w, m, began)
+		now := time.Now()
+		switch why = outcomeOf(&o); {
+		case why == near.Failed && ctx.Err() != nil:
+			return nil, contextError(ctx)
+		case why == near.Failed && !ofOneRead(o.response.GetCode()):
+			known.Failed(began, now)
+		case o.response != nil:
+			c.near.Answered(known, began, now)
+		}
+		if why == near.Follower {
+			c.near.Count(why)
+			q.shared = w.shared
+			return o.result()
+		}
+		began = now
+	}
+	c.near.Count(why)
+	response, err := c.askPrimary(ctx, q, w)
+	if why != near.Primary && response != nil {
+		c.near.AnsweredFar(time.Since(began))
+	}
+	return response, err
+}
+
+// askFollower makes one attempt at m. It leaves at least half of the call's time to the primary.
+func (c *Client) askFollower(ctx context.Context, q *call, w *waiter, m *ring.Member, now time.Time) outcome {
+	deadline, ownTime := w.deadline, w.ownTime
+	w.deadline, w.ownTime, w.request.Near = now.Add(min(near.Patience, deadline.Sub(now)/2)), true, true
+	o := c.send(ctx, q, w, m)
+	w.deadline, w.ownTime, w.request.Near = deadline, ownTime, false
+	return o
+}
+
+// outcomeOf judges an attempt at a follower. Only a value or its absence is final. A follower's error says nothing about the
+// primary: its copy of the value may be the only damaged one.
+func outcomeOf(o *outcome) near.Outcome {
+	switch refusal := o.response.GetNearRefusal(); {
+	case o.err == nil, o.response.GetCode() == kverr.NotFound:
+		return near.Follower
+	case refusal == kringv1.NearRefusal_NEAR_REFUSAL_WRITTEN:
+		return near.Written
+	case refusal == kringv1.NearRefusal_NEAR_REFUSAL_EXPIRED:
+		return near.Expired
+	case o.err == errWithdrawn, o.err.Code == kverr.NotPrimary:
+		return near.NoLease
+	}
+	return near.Failed
+}
+
+// result returns the answer of a final attempt.
+func (o *outcome) result() (*kringv1.Response, error) {
+	if o.err != nil {
+		return o.response, o.err
+	}
+	return o.response, nil
+}
+
+// ofOneRead reports whether a follower's error is about the key or the caller. Other reads may then still use the follower.
+func ofOneRead(code kverr.Code) bool {
+	return code == kverr.Corrupt || code == kverr.Forbidden || code == kverr.Unauthenticated
+}
