@@ -21,7 +21,7 @@ type Request struct {
 type Answer struct {
 	Status  int
 	Version uint64
-	// Epoch is the configuration epoch under which the partition's primary answered. Node is the node of that primary.
+	// Epoch is the configuration epoch under which Node has answered. That is the primary, or a follower for a near read.
 	Epoch, Node string
 	Body        []byte // memory of the caller
 }

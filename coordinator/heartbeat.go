@@ -76,6 +76,7 @@ type beat struct {
 }
 
 type gatewayBeat struct {
+	nearReads   *kringv1.NearReads
 	at          time.Time
 	address     string
 	newestLevel uint32
@@ -183,7 +184,7 @@ func (h *heartbeats) heard(req *kringv1.HeartbeatRequest, now time.Time) error {
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
 		return h.heardGateway(req.GetId(), gatewayBeat{
 			at: now, address: req.GetAddress(), newestLevel: req.GetNewestLevel(), accessVersion: req.GetAccessVersion(),
-			concerns: req.GetConcerns(), clock: readClock(req.GetUnixNanos(), now),
+			concerns: req.GetConcerns(), clock: readClock(req.GetUnixNanos(), now), nearReads: req.GetNearReads(),
 		})
 	}
 	b := beat{
@@ -394,7 +395,7 @@ func (h *heartbeats) gatewayList(now time.Time) []*kringv1.GatewayInfo {
 	for id, g := range h.gateways {
 		out = append(out, &kringv1.GatewayInfo{
 			Id: id, HttpAddress: g.address, LastHeartbeatMillisAgo: uint64(max(now.Sub(g.at), 0).Milliseconds()),
-			NewestLevel: g.newestLevel,
+			NewestLevel: g.newestLevel, NearReads: g.nearReads,
 		})
 	}
 	slices.SortFunc(out, func(a, b *kringv1.GatewayInfo) int { return cmp.Compare(a.GetId(), b.GetId()) })

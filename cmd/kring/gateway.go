@@ -18,9 +18,13 @@ import (
 const gatewayHelp = `Run a gateway, which serves REST. It caches the partition map and sends each request directly to the right node, so it
 also serves while no coordinator runs. A gateway stores nothing. Run as many as you like.
 
-/metrics, /livez and /readyz are served at --http too. With --redis or --redis-tls, the gateway also serves Redis's protocol.`
+/metrics, /livez and /readyz are served at --http too. With --redis or --redis-tls, the gateway also serves Redis's protocol.
+
+With --zone, a read of one key goes to a copy in that zone. If that copy cannot prove that it is current, the primary answers. So no
+guarantee changes. 'kring top' shows the share of such near reads.`
 
 const gatewayExamples = `  kring gateway --id g1
+  kring gateway --id g1 --zone us-east
   kring gateway --id g1 --insecure --http 10.0.0.9:8080 --gossip 10.0.0.9:7302 \
       --join 10.0.0.1:7102,10.0.0.2:7102,10.0.0.3:7102 \
       --allow-host kv.example.org`
@@ -29,6 +33,7 @@ func newGateway() *cobra.Command {
 	var (
 		flags   memberFlags
 		http    httpFlags
+		zone    gatewayZoneFlags
 		metrics string
 	)
 	cmd := &cobra.Command{
@@ -38,6 +43,9 @@ func newGateway() *cobra.Command {
 		Example: gatewayExamples,
 		Args:    cli.Arguments(0, 0, "no arguments"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := zone.check(); err != nil {
+				return err
+			}
 			common, err := flags.common(cmd, identity.Gateway, func() (string, error) { return "", nil })
 			if err != nil {
 				return err
@@ -45,11 +53,15 @@ func newGateway() *cobra.Command {
 			c := member.GatewayConfig{Common: common, HTTP: *http.config(), Metrics: metrics}
 			resources.TuneGC(resources.GatewayGC)
 			resources.Outside(c.OutsideHeap())
-			return runMember(cmd, &common, c.HTTP.ShutdownDelay, func() (*member.Member, error) { return member.NewGateway(c) })
+			return runMember(cmd, &common, c.HTTP.ShutdownDelay, func() (*member.Member, error) {
+				c.HTTP.Zone = zone.find(cmd.Context(), common.Logger, zone.askKubernetes)
+				return member.NewGateway(c)
+			})
 		},
 	}
 	flags.register(cmd, gatewayGossip)
 	http.register(cmd, gatewayHTTP)
+	zone.register(cmd.Flags())
 	flags.audit.register(cmd.Flags())
 	// The flag is not named --metrics, because a settings file may set that for all members of a machine.
 	cmd.Flags().StringVar(&metrics, "metrics-listen", "", "IP:PORT that also serves /metrics, without a token, as --metrics of a node does; empty: none")

@@ -75,6 +75,9 @@ func newNode() *cobra.Command {
 			resources.Outside(config.OutsideHeap())
 			return runMember(cmd, &common, delay, func() (*member.Member, error) {
 				config.Zone, config.ZoneError = zone.find(cmd.Context(), config.Data, common.Logger)
+				if config.HTTP != nil {
+					config.HTTP.Zone, _ = ring.SplitZone(config.Zone)
+				}
 				return member.NewNode(config)
 			})
 		},

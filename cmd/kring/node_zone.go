@@ -34,6 +34,10 @@ func (f *zoneFlags) register(flags *pflag.FlagSet) {
 	flags.StringVar(&f.zone, "zone", "", "rack or data centre: copies of a partition are spread over zones; empty: a zone of its own")
 	flags.StringVar(&f.machine, "machine", "",
 		"machine that this node may share with others: copies of a partition are spread over machines; empty: a machine of its own")
+	f.registerService(flags)
+}
+
+func (f *zoneFlags) registerService(flags *pflag.FlagSet) {
 	flags.StringVar(&f.service, "zone-from-service", "",
 		"in Kubernetes, without --zone: read the zone of --machine from the endpoints of this service, which selects this pod")
 }
@@ -47,13 +51,15 @@ func (f *zoneFlags) check() error {
 
 // find returns the zone with the machine; see ring.JoinZone. If the zone is unknown, it returns the machine and the reason.
 func (f *zoneFlags) find(ctx context.Context, data string, logger *slog.Logger) (joined string, unknown error) {
-	return f.findWith(ctx, data, logger, func(ctx context.Context) (string, error) {
-		api, err := kubernetes.Open(kubernetes.AccountDir, os.Getenv)
-		if err != nil {
-			return "", err
-		}
-		return api.Zone(ctx, f.service, f.machine)
-	})
+	return f.findWith(ctx, data, logger, f.askKubernetes)
+}
+
+func (f *zoneFlags) askKubernetes(ctx context.Context) (zone string, err error) {
+	api, err := kubernetes.Open(kubernetes.AccountDir, os.Getenv)
+	if err != nil {
+		return "", err
+	}
+	return api.Zone(ctx, f.service, f.machine)
 }
 
 func (f *zoneFlags) findWith(

@@ -170,6 +170,8 @@ type Gateway struct {
 	HeartbeatMillisAgo uint64 `json:"heartbeat_ms_ago"`
 
 	Started time.Time `json:"started,omitzero"` // of the process
+
+	NearReads *NearReads `json:"near_reads,omitempty"` // nil: the gateway has no zone
 }
 
 // Member is a node in the partition map.

@@ -60,6 +60,7 @@ type targetFlags struct {
 	kind         string
 	addresses    []string
 	coordinators []string
+	zone         string
 	connections  int
 	timeout      time.Duration
 	ca, token    string // files
@@ -69,6 +70,7 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.kind, "target", targetREST, "rest: through gateways; client: the Go client, straight to the nodes; redis: Redis's port")
 	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "gateways, used in turn; redis: redis://HOST:PORT or rediss://HOST:PORT")
 	cmd.Flags().StringSliceVar(&f.coordinators, "coordinators", nil, "client: the coordinators' gRPC addresses, as kring dev prints them")
+	cmd.Flags().StringVar(&f.zone, "zone", "", "client: read from copies in this zone, as a gateway with --zone does")
 	cmd.Flags().IntVar(&f.connections, "connections", 64, "rest, redis: connections to each gateway")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "of one request")
 	cli.SecretFlags(cmd, &f.ca, &f.token)
@@ -108,7 +110,7 @@ func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 		opening, cancel := context.WithTimeout(ctx, f.timeout)
 		defer cancel()
 		return bench.OpenClient(opening, client.Config{
-			Seeds: client.StaticSeeds(f.coordinators...), Timeout: f.timeout,
+			Seeds: client.StaticSeeds(f.coordinators...), Timeout: f.timeout, Zone: f.zone,
 			Security: client.Security{CAFile: options.CA, Token: func() string { return options.Token }},
 		})
 	}

@@ -53,6 +53,8 @@ thresholds that is interrupted before its --duration ends. Without thresholds, a
 then it halves the gap to find the knee. If the generator was what gave up, it says so: the knee is then a lower bound.
 --sweep-beyond 3 continues up to three times the knee, and --html plots what succeeds against what is offered.
 
+Zones: name one gateway of each zone in --addr. Requests use them in turn, and the summary has each zone's share of near reads.
+
 On a terminal the run is drawn over itself each second; --lines prints a line a second as elsewhere. CPU, memory and disk of the
 members are measured where kring dev runs them; --process names others.
 
@@ -266,6 +268,7 @@ func runOnce(ctx context.Context, c bench.Config, out *benchOutput) (*bench.Resu
 	if err != nil {
 		return nil, err
 	}
+	result.Notes = append(result.Notes, nearNotes(ctx, c.Target)...)
 	out.printer.Figures(result)
 	return result, errors.Join(out.save(result, runPage(result)), result.Err())
 }

@@ -32,6 +32,7 @@ type HTTP struct {
 	TrustedProxies []string // likewise
 	MaxValueBytes  int64    // 0: the default
 	Version        string   // version of this program
+	Zone           string   // see client.Config
 
 	Secure       string   // "IP:PORT" for HTTPS; empty: none
 	Certificate  string   // PEM file with a certificate and its key, for Secure; empty: the gateway issues its own
@@ -121,7 +122,7 @@ func (m *Member) serveHTTP(
 	}
 	m.serve("client", func(ctx context.Context) error {
 		opened := client.Config{
-			Seeds: seeds, DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node), Logger: c.Logger,
+			Seeds: seeds, DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node), Logger: c.Logger, Zone: h.Zone,
 		}
 		opened.DialOptions = append(opened.DialOptions, guard.AsGateway())
 		sizeClient(&opened, &config)

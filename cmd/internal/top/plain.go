@@ -39,6 +39,7 @@ func Plain(s *Snapshot, after uint64) string {
 			add("%s", plainNode(&m.Nodes[i]))
 		}
 		b.WriteString(plainBalance(s))
+		b.WriteString(plainNear(m))
 	}
 	if r := s.Rebalance.Value; r == nil || s.Rebalance.Error != "" {
 		add("moves not known: %s", clean(s.Rebalance.Error))

@@ -125,7 +125,7 @@ func body(s *Snapshot, o *Options) []section {
 		return []section{{head: say(normal, "Asking again. --addr http://HOST:PORT,… names others.").cutTo(o.Width)}}
 	}
 	var out []section
-	for _, make := range []func(*Snapshot, *Options) (section, bool){nodeSection, operationSection, moveSection, heavySection, busySection, eventSection} {
+	for _, make := range []func(*Snapshot, *Options) (section, bool){nodeSection, operationSection, moveSection, nearSection, heavySection, busySection, eventSection} {
 		if section, ok := make(s, o); ok {
 			out = append(out, section)
 		}
@@ -143,6 +143,7 @@ var helpText = []string{
 	"NOTE    why it has few primaries (hot partitions, another zone is preferred)",
 	"        or few copies (large partitions); HEAVY lists those partitions",
 	"P99     latency on the node; FREE is space on its disk",
+	"NEAR    share of a zone's reads that stayed in it, and why the others left",
 	"BUSY    clients, prefixes and keys with the most load (admins only)",
 	"balance the fullest and the busiest node against their shares: 1.00 is even;",
 	"        a nearly empty or idle cluster counts copies or primaries instead",

@@ -63,6 +63,9 @@ gateway:
   replicas: 2
   resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 512Mi}}
   allowHosts: [] # host names that clients use, besides those of the services and the ingress
+  # A gateway reads from copies in the zone of its machine. For that, gateways may list the EndpointSlices of the namespace.
+  # It needs node.zones. With false, all reads go to the primaries.
+  zones: true
   spread: preferred
   nodeSelector: {}
   tolerations: []

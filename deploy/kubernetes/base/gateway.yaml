@@ -13,6 +13,34 @@ spec:
       app.kubernetes.io/name: kring
       app.kubernetes.io/component: gateway
 ---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: kring-gateway
+  labels:
+    app.kubernetes.io/name: kring
+    app.kubernetes.io/component: gateway
+---
+# A gateway reads the zone of its machine from the EndpointSlices of its service.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: kring-gateway
+  labels:
+    app.kubernetes.io/name: kring
+    app.kubernetes.io/component: gateway
+rules: [{apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: kring-gateway
+  labels:
+    app.kubernetes.io/name: kring
+    app.kubernetes.io/component: gateway
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: kring-gateway}
+subjects: [{kind: ServiceAccount, name: kring-gateway}]
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -33,7 +61,8 @@ spec:
         app.kubernetes.io/name: kring
         app.kubernetes.io/component: gateway
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: kring-gateway
+      automountServiceAccountToken: true
       terminationGracePeriodSeconds: 60
       enableServiceLinks: false
       securityContext:
@@ -78,6 +107,8 @@ spec:
             - {name: KRING_JOIN, value: "$(JOIN_SERVICE):7102"}
             - {name: KRING_ALLOW_HOST, value: "$(SERVICE),$(SERVICE).$(NAMESPACE),$(SERVICE).$(NAMESPACE).svc,$(SERVICE).$(NAMESPACE).svc.cluster.local"}
             - {name: KRING_METRICS_LISTEN, value: "0.0.0.0:7303"}
+            - {name: KRING_MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: KRING_ZONE_FROM_SERVICE, value: kring-gateway}
           ports:
             - {name: web, containerPort: 8080}
             - {name: gossip, containerPort: 7302}

@@ -167,7 +167,7 @@ func (s Store) ReadPages(ctx context.Context, pages []tree.Page) ([]string, erro
 	for i, page := range pages {
 		ops[i] = client.Op{Kind: client.OpGet, Key: []byte(page.Key)}
 	}
-	results, err := s.core.Client.Atomic(ctx, ops)
+	results, err := s.core.Client.ReadPages(ctx, ops)
 	values := make([]string, len(results))
 	for i := range results {
 		values[i], err = string(results[i].Value.Value), errors.Join(err, ignoring(kverr.NotFound, results[i].Err))

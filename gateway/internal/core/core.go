@@ -85,6 +85,7 @@ type Core struct {
 	config     Config
 	heartbeats *prometheus.CounterVec
 	latencies  *latencies
+	zoneReads  zoneReads           // used only by heartbeats
 	reads      *semaphore.Weighted // see AwaitRead
 
 	stopping atomic.Bool   // Run's context has ended

@@ -42,6 +42,8 @@ type statsCollector struct {
 	requests, lookups, attempts, withdrawn, frames, updates, waitRefused    *prometheus.Desc
 	tableVersion, watchConnected, inFlight, waiting, partitions, membersNow *prometheus.Desc
 	relayed, unreachable                                                    *prometheus.Desc
+
+	zoneReads *prometheus.Desc
 }
 
 func newStatsCollector(client *Client) *statsCollector {
@@ -65,6 +67,10 @@ func newStatsCollector(client *Client) *statsCollector {
 		membersNow:     desc("members", "Nodes in the partition map held."),
 		relayed:        desc("relayed_nodes", "Nodes that this gateway reaches only through another node."),
 		unreachable:    desc("unreachable_nodes", "Nodes that are up and that this gateway cannot reach."),
+
+		zoneReads: prometheus.NewDesc("kring_gateway_zone_reads_total",
+			"With --zone: reads of single keys. The outcomes follower and primary stayed in the zone. The others say why a read left it.",
+			[]string{"outcome"}, nil),
 	}
 }
 
@@ -73,7 +79,7 @@ func (s *statsCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		s.requests, s.lookups, s.attempts, s.withdrawn, s.frames, s.updates, s.waitRefused,
 		s.tableVersion, s.watchConnected, s.inFlight, s.waiting, s.partitions, s.membersNow,
-		s.relayed, s.unreachable,
+		s.relayed, s.unreachable, s.zoneReads,
 	} {
 		out <- d
 	}
@@ -95,6 +101,11 @@ func (s *statsCollector) Collect(out chan<- prometheus.Metric) {
 	counter(s.frames, stats.Frames)
 	counter(s.updates, stats.TableUpdates)
 	counter(s.waitRefused, stats.WaitRefused)
+	if stats.Zone != "" {
+		for outcome, count := range stats.ZoneReads.ByOutcome() {
+			out <- prometheus.MustNewConstMetric(s.zoneReads, prometheus.CounterValue, float64(count), outcome)
+		}
+	}
 	relayed, unreachable := 0, 0
 	for _, d := range s.client.Detours() {
 		if d.Via == "" {

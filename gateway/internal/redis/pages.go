@@ -105,7 +105,7 @@ func (h pageHost) read(pages []tree.Page) ([]string, error) {
 	}
 	h.pagesRead += len(missing)
 	h.metrics.pageReads.Add(float64(len(missing)))
-	results, err := h.Client.Atomic(h.ctx, getsOf(missing))
+	results, err := h.Client.ReadPages(h.ctx, getsOf(missing))
 	if err != nil {
 		const longScan = 4096
 		if deadline, _ := h.ctx.Deadline(); h.pagesRead > longScan && deadline.Sub(h.began) > h.config.commandTimeout/2 && h.nearDeadline() {

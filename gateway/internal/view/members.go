@@ -29,9 +29,17 @@ func Members(c *kringv1.GetClusterResponse) api.Members {
 	for _, m := range c.GetGateways() {
 		v.Gateways = append(v.Gateways, api.Gateway{
 			ID: m.GetId(), Address: m.GetHttpAddress(), HeartbeatMillisAgo: m.GetLastHeartbeatMillisAgo(), Started: timeOf(m.GetStartedUnixMillis()),
+			NearReads: viewNearReads(m.GetNearReads()),
 		})
 	}
 	return v
+}
+
+func viewNearReads(r *kringv1.NearReads) *api.NearReads {
+	if r == nil {
+		return nil
+	}
+	return &api.NearReads{Zone: r.GetZone(), Outcomes: r.GetOutcomes()}
 }
 
 func viewNode(n *kringv1.NodeInfo) api.Node {

@@ -111,3 +111,27 @@ livenessProbe: {httpGet: {path: /livez, {{ $at }}}, periodSeconds: 10, timeoutSe
 {{- define "kring.lines" -}}
 {{- with trim (first .) }}{{ nindent (last $) . }}{{ end }}
 {{- end -}}
+
+{{/* The account with which the members of a role find their zone. */}}
+{{- define "kring.zoneReader" -}}
+{{- $name := printf "%s-%s" (include "kring.name" (index . 0)) (index . 1) -}}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  {{- include "kring.metadata" . | nindent 2 }}
+---
+# A {{ index . 1 }} reads the zone of its machine from the EndpointSlices of its service.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  {{- include "kring.metadata" . | nindent 2 }}
+rules: [{apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  {{- include "kring.metadata" . | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects: [{kind: ServiceAccount, name: {{ $name }}}]
+{{- end }}

@@ -1,5 +1,6 @@
 {{- $role := list . "gateway" -}}
 {{- $name := printf "%s-gateway" (include "kring.name" .) -}}
+{{- $zones := and .Values.node.zones (dig "zones" true .Values.gateway) -}}
 {{- $hosts := list -}}
 {{- $own := list -}}
 {{- range list "" ".$(NAMESPACE)" ".$(NAMESPACE).svc" (printf ".$(NAMESPACE).svc.%s" .Values.clusterDomain) -}}
@@ -22,7 +23,10 @@ spec:
     metadata:
       {{- include "kring.podMetadata" $role | nindent 6 }}
     spec:
-      automountServiceAccountToken: false
+      {{- if $zones }}
+      serviceAccountName: {{ $name }}
+      {{- end }}
+      automountServiceAccountToken: {{ $zones }}
       terminationGracePeriodSeconds: 60
       {{- include "kring.pod" . | nindent 6 }}
       {{- include "kring.spread" $role | nindent 6 }}
@@ -53,6 +57,10 @@ spec:
             {{- include "kring.memberEnv" $role | nindent 12 }}
             - {name: KRING_ALLOW_HOST, value: {{ concat $hosts .Values.gateway.allowHosts | join "," | quote }}}
             - {name: KRING_METRICS_LISTEN, value: "0.0.0.0:7303"}
+            {{- if $zones }}
+            - {name: KRING_MACHINE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            - {name: KRING_ZONE_FROM_SERVICE, value: {{ $name }}}
+            {{- end }}
             {{- include "kring.lines" (list (include "kring.extraEnv" $role) 12) }}
           ports:
             - {name: web, containerPort: 8080}
@@ -78,3 +86,6 @@ spec:
       {{- end }}
 ---
 {{ include "kring.budget" $role }}
+{{- if $zones }}
+{{ include "kring.zoneReader" $role }}
+{{- end }}

@@ -59,23 +59,5 @@ spec:
 ---
 {{ include "kring.budget" $role }}
 {{- if .Values.node.zones }}
----
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  {{- include "kring.metadata" $role | nindent 2 }}
----
-# A node reads the zone of its machine from the EndpointSlices of its service.
-apiVersion: rbac.authorization.k8s.io/v1
-kind: Role
-metadata:
-  {{- include "kring.metadata" $role | nindent 2 }}
-rules: [{apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}]
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: RoleBinding
-metadata:
-  {{- include "kring.metadata" $role | nindent 2 }}
-roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
-subjects: [{kind: ServiceAccount, name: {{ $name }}}]
+{{ include "kring.zoneReader" $role }}
 {{- end }}
