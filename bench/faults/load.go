@@ -31,6 +31,9 @@ type LoadConfig struct {
 	Appends int
 	// Watchers is the number of clients that watch the keys that they change. Default none.
 	Watchers int
+	// NearReads says that the gateways have zones, so that followers may answer reads. Half of the registers then get few writes.
+	// The run fails if followers answer hardly any of the registers' reads.
+	NearReads bool
 	// MixedSizes makes some values of registers and inserts large, up to 300 KiB.
 	MixedSizes bool
 	// Pause is the average time that a client waits between two operations. Default 20 ms.

@@ -16,7 +16,15 @@ func newPrimaries() *primaries {
 	return &primaries{findings: newFindings("one primary an epoch", "epochs of hot partitions"), seen: make(map[reign]string)}
 }
 
-// answered records an answer for a key of the partition.
+// byFollower reports whether another node than the known primary has answered.
+func (p *primaries) byFollower(partition string, s Served) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	primary, known := p.seen[reign{partition, s.Epoch}]
+	return known && primary != s.Node
+}
+
+// answered records an answer that only the primary of the partition may give.
 func (p *primaries) answered(partition string, s Served) {
 	if s.Epoch == "" || s.Node == "" {
 		return

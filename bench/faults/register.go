@@ -24,6 +24,9 @@ type registers struct {
 	bytes    *findings
 	final    *findings
 	seeds    []uint64
+
+	near              *findings // nil without LoadConfig.NearReads
+	reads, byFollower atomic.Uint64
 }
 
 // hotRegister holds the successive registers of one hot key.
@@ -65,6 +68,8 @@ const (
 	// clients wait.
 	judgesAtATime = 2
 	auditWorkers  = 32
+	// With LoadConfig.NearReads, followers must answer at least one in so many reads.
+	nearOneIn = 20
 )
 
 func newRegisters(s *shared, random *rand.Rand) *registers {
@@ -73,6 +78,9 @@ func newRegisters(s *shared, random *rand.Rand) *registers {
 		versions: newFindings("versions rise", "histories"), bytes: newFindings("values are those written", "values read"),
 		final:   newFindings("acknowledged register writes are there after healing", "registers"),
 		judging: newWorkers(judgesAtATime),
+	}
+	if s.config.NearReads {
+		r.near = newFindings("the histories have reads at followers", "reads")
 	}
 	for range s.config.HotKeys {
 		r.hot = append(r.hot, &hotRegister{})
@@ -114,7 +122,7 @@ func (c *registerClient) step(ctx context.Context) {
 
 func (c *registerClient) choose() registerKind {
 	switch n := c.random.IntN(100); {
-	case n < 40:
+	case n < 40, c.r.config.NearReads && c.hot%2 == 1 && c.random.IntN(10) > 0: // a follower refuses a key that has just changed
 		return registerGet
 	case n < 65:
 		return registerPut
@@ -187,7 +195,7 @@ func (r *registers) carryOut(ctx context.Context, hot int, key *registerKey, o *
 	}
 	o.outcome = outcomeOf(err)
 	if err == nil || kverr.CodeOf(err) == kverr.NotFound || kverr.CodeOf(err) == kverr.PreconditionFailed {
-		r.primaries.answered(r.shared.hot(hot), a.Served)
+		r.noteServed(hot, o.kind, a.Served)
 	}
 	switch {
 	case err == nil && o.kind == registerGet:
@@ -204,6 +212,19 @@ func (r *registers) carryOut(ctx context.Context, hot int, key *registerKey, o *
 		key.last.Store(o.version)
 	}
 	return err
+}
+
+// noteServed records which node has answered.
+func (r *registers) noteServed(hot int, kind registerKind, s Served) {
+	if kind != registerGet || r.near == nil {
+		r.primaries.answered(r.shared.hot(hot), s)
+		return
+	}
+	r.reads.Add(1)
+	if r.primaries.byFollower(r.shared.hot(hot), s) {
+		r.byFollower.Add(1)
+		r.near.checked(1)
+	}
 }
 
 // read extracts the number of a value. Wrong bytes are a violation of their own, and the history then excludes the
@@ -286,6 +307,9 @@ func (r *registers) audit(ctx context.Context) {
 	}
 	reading.wait()
 	r.judging.wait()
+	if reads, near := r.reads.Load(), r.byFollower.Load(); near*nearOneIn < reads {
+		r.near.violation("followers answered only %d of %d reads, so the run proves little about near reads", near, reads)
+	}
 }
 
 func (r *registers) auditOne(ctx context.Context, e registerEnd) {
@@ -344,5 +368,9 @@ func readBack(ctx context.Context, store Store, key string) (Answer, error) {
 }
 
 func (r *registers) verdicts() []Verdict {
-	return []Verdict{r.linear.result(), r.versions.result(), r.bytes.result(), r.final.result()}
+	all := []Verdict{r.linear.result(), r.versions.result(), r.bytes.result(), r.final.result()}
+	if r.near != nil {
+		all = append(all, r.near.result())
+	}
+	return all
 }

@@ -40,7 +40,7 @@ type Answer struct {
 	Served
 }
 
-// Served names the node that answered for a key and the epoch in which it was the primary. The fields are empty if the
+// Served names the node that answered for a key and the epoch in which it did. The fields are empty if the
 // store does not report them.
 type Served struct{ Epoch, Node string }
 

@@ -44,7 +44,7 @@ type isolation struct {
 	smallDisks int  // number of nodes with a small disk of their own
 	syncs      bool // the binary is built with the tag faults
 
-	zones map[string]string // zones of the nodes, by ID
+	zones map[string]string // zones of the nodes and gateways, by ID
 	later []string          // nodes that do not start with the cluster, which forms without them
 }
 

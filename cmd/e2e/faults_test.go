@@ -95,7 +95,9 @@ func TestSoak(t *testing.T) {
 	require.NoError(t, err, "KRING_E2E_SOAK")
 	chosen := kinds(faults.Kinds()...)
 	groups := setting(t, "KRING_E2E_GROUPS", 0, strconv.Atoi)
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: max(5, 2*groups), Gateways: 2, Redis: true}, possible(t, chosen))
+	i := possible(t, chosen)
+	i.zones = threeZones // each further node is a zone of its own, so that copies can move anywhere
+	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: max(5, 2*groups), Gateways: 3, Redis: true}, i)
 	if groups > 0 {
 		b.succeeds(t, "groups", strconv.Itoa(groups), "--wait")
 	}
@@ -105,7 +107,7 @@ func TestSoak(t *testing.T) {
 	// The seed stays below 2^53, so that every JSON reader can represent it.
 	c := b.config(seed(t, rand.Uint64()>>12))
 	c.Duration = duration
-	c.Load.Inserts, c.Load.Pause, c.Load.MixedSizes = 32, 10*time.Millisecond, true
+	c.Load.Inserts, c.Load.Pause, c.Load.MixedSizes, c.Load.NearReads = 32, 10*time.Millisecond, true, true
 	c.LeastAcknowledged = 10_000
 	c.RecoverWithin = 3 * time.Minute // 1,024 partitions are copied to an empty disk
 	c.Plan.Kinds, c.Plan.First = chosen, firstKinds

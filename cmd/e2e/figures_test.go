@@ -67,6 +67,7 @@ func TestFigures(t *testing.T) {
 		{"EtcdAiling", figureEtcdAilments},
 		{"OthersAiling", figureOtherAilments},
 		{"FalseAlarms", figureFalseAlarms},
+		{"NearReads", figureNearReads},
 	} {
 		t.Run(f.name, f.run)
 	}

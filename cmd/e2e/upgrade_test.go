@@ -45,6 +45,9 @@ func startReleased(t *testing.T, commit string) *upgradable {
 			if u.old[m.ID] {
 				c.Binary = released
 			}
+			if zone := threeZones[m.ID]; zone != "" && (m.Role == local.Node || !u.old[m.ID]) {
+				c.Args = append(c.Args, "--zone", zone) // so a new gateway has a zone beside old nodes
+			}
 		},
 	}
 	u.fixture = startLaidOut(t, dir, layout, runner)
@@ -107,10 +110,12 @@ func testUpgrade(t *testing.T, commit string) {
 		require.Regexp(t, "need cluster level 8.*kring level raise", out)
 	}
 
+	require.Zero(t, u.zoneReads(t, 0)["follower"], "no follower is asked below the level")
 	level, err := u.rest[0].RaiseLevel(t.Context(), 0)
 	require.NoError(t, err)
 	require.Equal(t, level.Newest, level.Level)
 	u.awaitTransaction(t, "a", "b")
+	u.awaitNearReads(t, 0, func(i int) { _, _ = u.get(t.Context(), 0, keyOf(i)) }) // the key may be absent
 	for _, id := range []string{"n1", "c1"} {
 		u.refuses(t, id)
 		u.old[id] = false
