@@ -121,7 +121,7 @@ func (c *expiringClient) look(ctx context.Context, k *expiringKey) bool {
 	}
 	w.early.checked(1)
 	if k.certain && now+clockSlack < k.call+k.ttl {
-		w.early.violation("key %q: written at %v to live %v, gone at %v", k.name, k.call, k.ttl, now)
+		w.early.violation("key %q: written at %v to live %v, gone at %v on node %q", k.name, k.call, k.ttl, now, a.Node)
 	}
 	if !k.certain && !k.seen && now < k.ret+mostTTL+maxCall {
 		return false // the write may still be applied

@@ -52,6 +52,7 @@ type flaw struct {
 	staleSnapshots   bool // reads all keys of a transaction at one earlier moment
 	ignoresChecks    bool // ignores the conditions of keys that a transaction does not write
 	tornBackups      bool // saves the keys of a backup at different moments
+	nearReads        bool // not an error: a follower answers the reads that find a key
 	loseAnswers      bool // not an error: the answer is lost, so the outcome is unknown
 }
 
@@ -113,6 +114,9 @@ func (s *fakeStore) Get(ctx context.Context, key string) (Answer, error) {
 		}
 	case s.sometimes(s.flaw.wrongBytes) && len(e.value) > 20:
 		e.value = append([]byte{e.value[0] ^ 1}, e.value[1:]...)
+	}
+	if s.flaw.nearReads {
+		return Answer{Value: e.value, Version: e.version, Served: Served{Epoch: "1", Node: "n3"}}, nil
 	}
 	return Answer{Value: e.value, Version: e.version, Served: s.served()}, nil
 }

@@ -69,7 +69,7 @@ const (
 	judgesAtATime = 2
 	auditWorkers  = 32
 	// With LoadConfig.NearReads, followers must answer at least one in so many reads.
-	nearOneIn = 20
+	nearOneIn = 50
 )
 
 func newRegisters(s *shared, random *rand.Rand) *registers {

@@ -83,6 +83,16 @@ func TestFlawsAreFound(t *testing.T) {
 	}
 }
 
+func TestNearReadsAreCheckedAndCounted(t *testing.T) {
+	const near = "the histories have reads at followers"
+	run := func(f flaw) []string {
+		return violated(t, f, 12*time.Second, LoadConfig{HotKeys: 2, EpochOperations: 60, NearReads: true}, near)
+	}
+	require.Empty(t, run(flaw{nearReads: true}))
+	require.Equal(t, []string{near}, run(flaw{}))
+	require.Contains(t, run(flaw{nearReads: true, staleReads: true}), "registers are linearizable (Porcupine)")
+}
+
 // TestFlawsOfTransactionsAreFound checks that each flaw is found by exactly the checks that can see it.
 func TestFlawsOfTransactionsAreFound(t *testing.T) {
 	const (

@@ -1,0 +1,40 @@
+package client
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client/internal/near"
+)
+
+func TestOnlyAValueOrItsAbsenceIsFinalAtAFollower(t *testing.T) {
+	answer := func(code kverr.Code, refusal kringv1.NearRefusal) *waiter {
+		return &waiter{response: &kringv1.Response{Code: code, NearRefusal: refusal}}
+	}
+	for name, c := range map[string]struct {
+		attempt *waiter
+		want    near.Outcome
+	}{
+		"value":           {answer(0, 0), near.Follower},
+		"absent":          {answer(kverr.NotFound, 0), near.Follower},
+		"no lease":        {answer(kverr.NotPrimary, kringv1.NearRefusal_NEAR_REFUSAL_NO_LEASE), near.NoLease},
+		"written":         {answer(kverr.NotPrimary, kringv1.NearRefusal_NEAR_REFUSAL_WRITTEN), near.Written},
+		"expired":         {answer(kverr.NotPrimary, kringv1.NearRefusal_NEAR_REFUSAL_EXPIRED), near.Expired},
+		"earlier release": {answer(kverr.NotPrimary, 0), near.NoLease},
+		"later release":   {answer(kverr.NotPrimary, 99), near.NoLease},
+		"new epoch":       {&waiter{err: errWithdrawn}, near.NoLease},
+		"lost value":      {answer(kverr.Corrupt, 0), near.Failed},
+		"busy":            {answer(kverr.Busy, 0), near.Failed},
+		"silent":          {&waiter{err: errTimeout, sent: true}, near.Failed},
+	} {
+		o := judge(c.attempt)
+		require.Equal(t, c.want, outcomeOf(&o), name)
+	}
+}
+
+func TestZoneMustBeAName(t *testing.T) {
+	require.ErrorContains(t, Config{Seeds: StaticSeeds("127.0.0.1:7100"), Zone: "a\n"}.Validate(), "Zone")
+}
