@@ -85,7 +85,8 @@ func (c *Core) readNear(ev *Read) {
 		p.primary.nearSource.wantedUntil = c.now.add(nearIdleAfter)
 		c.requestNearIfDue(p.primary)
 	}
-	if ev.NearRefusal = c.nearRefusal(p, ev); ev.NearRefusal != 0 {
+	ev.NearRefusal = c.nearRefusal(p, ev)
+	if ev.NearRefusal != 0 {
 		ev.Result, ev.Answer = ReadRefused, Answer{Token: ev.Token, Verdict: NotPrimary}
 		return
 	}

@@ -50,7 +50,8 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 	if m != nil {
 		o := c.askFollower(ctx, q, w, m, began)
 		now := time.Now()
-		switch why = outcomeOf(&o); {
+		why = outcomeOf(&o)
+		switch {
 		case why == near.Failed && ctx.Err() != nil:
 			return nil, contextError(ctx)
 		case why == near.Failed && !ofOneRead(o.response.GetCode()):

@@ -149,9 +149,8 @@ var helpText = []string{
 	"        a nearly empty or idle cluster counts copies or primaries instead",
 	"guard   what copies may use now of their limit of bytes a second: it shrinks",
 	"        while clients' p99 is above the time that is named",
-	"q, Ctrl-C   quit",
+	"q, Ctrl-C   quit        h, ?, Esc   this help, and back",
 	"p           pause or resume transfers (asks first); repair continues",
-	"h, ?, Esc   this help, and back",
 }
 
 func help(o *Options) []line {
