@@ -196,7 +196,7 @@ func TestVirtualRemovedFollowerReturnsNoOldValue(t *testing.T) {
 				follower := string(z.follower.id)
 				for _, link := range [][2]string{{"coordinator", follower}, {"coordinator", clientHost}, {string(z.primary.id), follower}} {
 					z.fabric.setCut(link[0], link[1], true)
-					defer z.fabric.setCut(link[0], link[1], false)
+					t.Cleanup(func() { z.fabric.setCut(link[0], link[1], false) })
 				}
 				z.coordinator.decide(t, 0, func(p *ring.Partition) { *p = without(*p, z.follower.node.self()) })
 				z.put("k", "new")

@@ -164,7 +164,6 @@ func (b *breakable) loadZones(ctx context.Context, t *testing.T, keys int) *zone
 			t.Error(err)
 			return &z
 		}
-		defer gateway.Close()
 		gateways[zone] = gateway
 	}
 	ticks := time.Tick(time.Second / zoneRate)
@@ -195,6 +194,11 @@ func (b *breakable) loadZones(ctx context.Context, t *testing.T, keys int) *zone
 		})
 	}
 	running.Wait()
+	for _, gateway := range gateways {
+		if err := gateway.Close(); err != nil {
+			t.Error(err)
+		}
+	}
 	for _, times := range append(z.reads[:], z.writes) {
 		slices.Sort(times)
 	}
