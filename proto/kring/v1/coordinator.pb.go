@@ -122,7 +122,7 @@ func (x PartitionProblem_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PartitionProblem_Kind.Descriptor instead.
 func (PartitionProblem_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22, 0}
 }
 
 type RegisterRequest struct {
@@ -294,6 +294,7 @@ type HeartbeatRequest struct {
 	RefusingPeers   []string   `protobuf:"bytes,52,rep,name=refusing_peers,json=refusingPeers,proto3" json:"refusing_peers,omitempty"`          // nodes: those of silent_peers whose address refuses connections
 	CopySizes       *CopySizes `protobuf:"bytes,90,opt,name=copy_sizes,json=copySizes,proto3" json:"copy_sizes,omitempty"`                      // nodes; absent: the node cannot measure its copies
 	Standbys        []*Standby `protobuf:"bytes,100,rep,name=standbys,proto3" json:"standbys,omitempty"`                                        // nodes, as primaries
+	NearReads       *NearReads `protobuf:"bytes,104,opt,name=near_reads,json=nearReads,proto3" json:"near_reads,omitempty"`                     // gateways that have a zone
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -531,6 +532,66 @@ func (x *HeartbeatRequest) GetStandbys() []*Standby {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetNearReads() *NearReads {
+	if x != nil {
+		return x.NearReads
+	}
+	return nil
+}
+
+// NearReads says where a gateway's reads of single keys were answered in the last seconds.
+type NearReads struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Zone          string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	Outcomes      map[string]uint64      `protobuf:"bytes,2,rep,name=outcomes,proto3" json:"outcomes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // reads by their outcome, as in the metric kring_gateway_zone_reads_total
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NearReads) Reset() {
+	*x = NearReads{}
+	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NearReads) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NearReads) ProtoMessage() {}
+
+func (x *NearReads) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NearReads.ProtoReflect.Descriptor instead.
+func (*NearReads) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *NearReads) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *NearReads) GetOutcomes() map[string]uint64 {
+	if x != nil {
+		return x.Outcomes
+	}
+	return nil
+}
+
 // Standby names the partitions in which a sidelined copy follows the log closely. It could enter their in-sync sets at once.
 // The name is released, and has nothing to do with a standby cluster.
 type Standby struct {
@@ -543,7 +604,7 @@ type Standby struct {
 
 func (x *Standby) Reset() {
 	*x = Standby{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +616,7 @@ func (x *Standby) String() string {
 func (*Standby) ProtoMessage() {}
 
 func (x *Standby) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[3]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +629,7 @@ func (x *Standby) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standby.ProtoReflect.Descriptor instead.
 func (*Standby) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{3}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Standby) GetNodeId() string {
@@ -604,7 +665,7 @@ type CopySizes struct {
 
 func (x *CopySizes) Reset() {
 	*x = CopySizes{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +677,7 @@ func (x *CopySizes) String() string {
 func (*CopySizes) ProtoMessage() {}
 
 func (x *CopySizes) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[4]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +690,7 @@ func (x *CopySizes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopySizes.ProtoReflect.Descriptor instead.
 func (*CopySizes) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{4}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CopySizes) GetSurvey() uint64 {
@@ -722,7 +783,7 @@ type Load struct {
 
 func (x *Load) Reset() {
 	*x = Load{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -734,7 +795,7 @@ func (x *Load) String() string {
 func (*Load) ProtoMessage() {}
 
 func (x *Load) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[5]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -747,7 +808,7 @@ func (x *Load) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Load.ProtoReflect.Descriptor instead.
 func (*Load) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Load) GetReadsPerSecond() float64 {
@@ -885,7 +946,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +958,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[6]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +971,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HeartbeatResponse) GetTableVersion() uint64 {
@@ -1019,7 +1080,7 @@ type Clocks struct {
 
 func (x *Clocks) Reset() {
 	*x = Clocks{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1092,7 @@ func (x *Clocks) String() string {
 func (*Clocks) ProtoMessage() {}
 
 func (x *Clocks) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[7]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1105,7 @@ func (x *Clocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clocks.ProtoReflect.Descriptor instead.
 func (*Clocks) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Clocks) GetWallFrom() int64 {
@@ -1096,7 +1157,7 @@ type TransferLimits struct {
 
 func (x *TransferLimits) Reset() {
 	*x = TransferLimits{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1108,7 +1169,7 @@ func (x *TransferLimits) String() string {
 func (*TransferLimits) ProtoMessage() {}
 
 func (x *TransferLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[8]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1121,7 +1182,7 @@ func (x *TransferLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLimits.ProtoReflect.Descriptor instead.
 func (*TransferLimits) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TransferLimits) GetBytesPerSecond() uint64 {
@@ -1172,7 +1233,7 @@ type Handover struct {
 
 func (x *Handover) Reset() {
 	*x = Handover{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1184,7 +1245,7 @@ func (x *Handover) String() string {
 func (*Handover) ProtoMessage() {}
 
 func (x *Handover) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[9]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1197,7 +1258,7 @@ func (x *Handover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handover.ProtoReflect.Descriptor instead.
 func (*Handover) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Handover) GetPartition() uint32 {
@@ -1234,7 +1295,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1246,7 +1307,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1259,7 +1320,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LocateRequest) GetTarget() isLocateRequest_Target {
@@ -1315,7 +1376,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1327,7 +1388,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1340,7 +1401,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LocateResponse) GetPartition() *Partition {
@@ -1381,7 +1442,7 @@ type WatchRingRequest struct {
 
 func (x *WatchRingRequest) Reset() {
 	*x = WatchRingRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1454,7 @@ func (x *WatchRingRequest) String() string {
 func (*WatchRingRequest) ProtoMessage() {}
 
 func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1467,7 @@ func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRingRequest.ProtoReflect.Descriptor instead.
 func (*WatchRingRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WatchRingRequest) GetFromVersion() uint64 {
@@ -1431,7 +1492,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1504,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1517,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
 }
 
 type GetClusterResponse struct {
@@ -1487,7 +1548,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1499,7 +1560,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1512,7 +1573,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GetClusterResponse) GetSettings() *Settings {
@@ -1667,7 +1728,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1679,7 +1740,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1692,7 +1753,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Level) GetNow() uint32 {
@@ -1726,7 +1787,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1799,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1812,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaiseLevelRequest) GetClusterId() string {
@@ -1777,7 +1838,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1789,7 +1850,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1802,7 +1863,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaiseLevelResponse) GetLevel() *Level {
@@ -1827,7 +1888,7 @@ type CoordinatorInfo struct {
 
 func (x *CoordinatorInfo) Reset() {
 	*x = CoordinatorInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1900,7 @@ func (x *CoordinatorInfo) String() string {
 func (*CoordinatorInfo) ProtoMessage() {}
 
 func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +1913,7 @@ func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorInfo.ProtoReflect.Descriptor instead.
 func (*CoordinatorInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CoordinatorInfo) GetId() string {
@@ -1927,7 +1988,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2000,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2013,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NodeInfo) GetMember() *Member {
@@ -2067,13 +2128,14 @@ type GatewayInfo struct {
 	LastHeartbeatMillisAgo uint64                 `protobuf:"varint,3,opt,name=last_heartbeat_millis_ago,json=lastHeartbeatMillisAgo,proto3" json:"last_heartbeat_millis_ago,omitempty"`
 	StartedUnixMillis      int64                  `protobuf:"varint,4,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                    // as in RegisterRequest
+	NearReads              *NearReads             `protobuf:"bytes,34,opt,name=near_reads,json=nearReads,proto3" json:"near_reads,omitempty"`                           // absent: the gateway has no zone
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
 
 func (x *GatewayInfo) Reset() {
 	*x = GatewayInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2085,7 +2147,7 @@ func (x *GatewayInfo) String() string {
 func (*GatewayInfo) ProtoMessage() {}
 
 func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2098,7 +2160,7 @@ func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayInfo.ProtoReflect.Descriptor instead.
 func (*GatewayInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GatewayInfo) GetId() string {
@@ -2136,6 +2198,13 @@ func (x *GatewayInfo) GetNewestLevel() uint32 {
 	return 0
 }
 
+func (x *GatewayInfo) GetNearReads() *NearReads {
+	if x != nil {
+		return x.NearReads
+	}
+	return nil
+}
+
 type PartitionProblem struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -2147,7 +2216,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2228,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2241,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PartitionProblem) GetPartition() uint32 {
@@ -2209,7 +2278,7 @@ type ChangePartitionRequest struct {
 
 func (x *ChangePartitionRequest) Reset() {
 	*x = ChangePartitionRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2221,7 +2290,7 @@ func (x *ChangePartitionRequest) String() string {
 func (*ChangePartitionRequest) ProtoMessage() {}
 
 func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2234,7 +2303,7 @@ func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangePartitionRequest) GetClusterId() string {
@@ -2282,7 +2351,7 @@ type ChangePartitionResponse struct {
 
 func (x *ChangePartitionResponse) Reset() {
 	*x = ChangePartitionResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2363,7 @@ func (x *ChangePartitionResponse) String() string {
 func (*ChangePartitionResponse) ProtoMessage() {}
 
 func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2376,7 @@ func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangePartitionResponse) GetDecided() *Partition {
@@ -2335,7 +2404,7 @@ type ChangePartitionsRequest struct {
 
 func (x *ChangePartitionsRequest) Reset() {
 	*x = ChangePartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2347,7 +2416,7 @@ func (x *ChangePartitionsRequest) String() string {
 func (*ChangePartitionsRequest) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2360,7 +2429,7 @@ func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangePartitionsRequest) GetClusterId() string {
@@ -2394,7 +2463,7 @@ type ChangePartitionsResponse struct {
 
 func (x *ChangePartitionsResponse) Reset() {
 	*x = ChangePartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2406,7 +2475,7 @@ func (x *ChangePartitionsResponse) String() string {
 func (*ChangePartitionsResponse) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2419,7 +2488,7 @@ func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangePartitionsResponse) GetResults() []*ChangePartitionsResponse_Result {
@@ -2446,7 +2515,7 @@ type RecoverPartitionsRequest struct {
 
 func (x *RecoverPartitionsRequest) Reset() {
 	*x = RecoverPartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2527,7 @@ func (x *RecoverPartitionsRequest) String() string {
 func (*RecoverPartitionsRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2540,7 @@ func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecoverPartitionsRequest) GetClusterId() string {
@@ -2498,7 +2567,7 @@ type RecoverPartitionsResponse struct {
 
 func (x *RecoverPartitionsResponse) Reset() {
 	*x = RecoverPartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2579,7 @@ func (x *RecoverPartitionsResponse) String() string {
 func (*RecoverPartitionsResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2592,7 @@ func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecoverPartitionsResponse) GetResults() []*RecoverPartitionsResponse_Result {
@@ -2550,7 +2619,7 @@ type GetClusterResponse_MemberIdentity struct {
 
 func (x *GetClusterResponse_MemberIdentity) Reset() {
 	*x = GetClusterResponse_MemberIdentity{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2562,7 +2631,7 @@ func (x *GetClusterResponse_MemberIdentity) String() string {
 func (*GetClusterResponse_MemberIdentity) ProtoMessage() {}
 
 func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2575,7 +2644,7 @@ func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use GetClusterResponse_MemberIdentity.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_MemberIdentity) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15, 0}
 }
 
 func (x *GetClusterResponse_MemberIdentity) GetMember() string {
@@ -2604,7 +2673,7 @@ type GetClusterResponse_Clash struct {
 
 func (x *GetClusterResponse_Clash) Reset() {
 	*x = GetClusterResponse_Clash{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2616,7 +2685,7 @@ func (x *GetClusterResponse_Clash) String() string {
 func (*GetClusterResponse_Clash) ProtoMessage() {}
 
 func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2629,7 +2698,7 @@ func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse_Clash.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_Clash) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14, 1}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15, 1}
 }
 
 func (x *GetClusterResponse_Clash) GetMember() string {
@@ -2664,7 +2733,7 @@ type ChangePartitionsRequest_Change struct {
 
 func (x *ChangePartitionsRequest_Change) Reset() {
 	*x = ChangePartitionsRequest_Change{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2676,7 +2745,7 @@ func (x *ChangePartitionsRequest_Change) String() string {
 func (*ChangePartitionsRequest_Change) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2689,7 +2758,7 @@ func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest_Change.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest_Change) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
 }
 
 func (x *ChangePartitionsRequest_Change) GetExpectedEpoch() uint64 {
@@ -2724,7 +2793,7 @@ type ChangePartitionsResponse_Result struct {
 
 func (x *ChangePartitionsResponse_Result) Reset() {
 	*x = ChangePartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +2805,7 @@ func (x *ChangePartitionsResponse_Result) String() string {
 func (*ChangePartitionsResponse_Result) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +2818,7 @@ func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
 }
 
 func (x *ChangePartitionsResponse_Result) GetDecided() *Partition {
@@ -2785,7 +2854,7 @@ type RecoverPartitionsRequest_Item struct {
 
 func (x *RecoverPartitionsRequest_Item) Reset() {
 	*x = RecoverPartitionsRequest_Item{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2797,7 +2866,7 @@ func (x *RecoverPartitionsRequest_Item) String() string {
 func (*RecoverPartitionsRequest_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2810,7 +2879,7 @@ func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27, 0}
 }
 
 func (x *RecoverPartitionsRequest_Item) GetPartition() uint32 {
@@ -2852,7 +2921,7 @@ type RecoverPartitionsResponse_Result struct {
 
 func (x *RecoverPartitionsResponse_Result) Reset() {
 	*x = RecoverPartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +2933,7 @@ func (x *RecoverPartitionsResponse_Result) String() string {
 func (*RecoverPartitionsResponse_Result) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +2946,7 @@ func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{28, 0}
 }
 
 func (x *RecoverPartitionsResponse_Result) GetDecided() *Partition {
@@ -2916,7 +2985,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xf8\b\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xac\t\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -2952,7 +3021,15 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x0erefusing_peers\x184 \x03(\tR\rrefusingPeers\x122\n" +
 	"\n" +
 	"copy_sizes\x18Z \x01(\v2\x13.kring.v1.CopySizesR\tcopySizes\x12-\n" +
-	"\bstandbys\x18d \x03(\v2\x11.kring.v1.StandbyR\bstandbys\"B\n" +
+	"\bstandbys\x18d \x03(\v2\x11.kring.v1.StandbyR\bstandbys\x122\n" +
+	"\n" +
+	"near_reads\x18h \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\"\x9b\x01\n" +
+	"\tNearReads\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12=\n" +
+	"\boutcomes\x18\x02 \x03(\v2!.kring.v1.NearReads.OutcomesEntryR\boutcomes\x1a;\n" +
+	"\rOutcomesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"B\n" +
 	"\aStandby\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1e\n" +
 	"\n" +
@@ -3104,13 +3181,15 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\vstanding_by\x18\x0e \x01(\rR\n" +
 	"standingBy\x12.\n" +
 	"\x13started_unix_millis\x18\r \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xce\x01\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\x82\x02\n" +
 	"\vGatewayInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fhttp_address\x18\x02 \x01(\tR\vhttpAddress\x129\n" +
 	"\x19last_heartbeat_millis_ago\x18\x03 \x01(\x04R\x16lastHeartbeatMillisAgo\x12.\n" +
 	"\x13started_unix_millis\x18\x04 \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\x83\x02\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x122\n" +
+	"\n" +
+	"near_reads\x18\" \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\"\x83\x02\n" +
 	"\x10PartitionProblem\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x123\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1f.kring.v1.PartitionProblem.KindR\x04kind\x12*\n" +
@@ -3193,138 +3272,143 @@ func file_kring_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_kring_v1_coordinator_proto_goTypes = []any{
 	(HeartbeatRole)(0),                        // 0: kring.v1.HeartbeatRole
 	(PartitionProblem_Kind)(0),                // 1: kring.v1.PartitionProblem.Kind
 	(*RegisterRequest)(nil),                   // 2: kring.v1.RegisterRequest
 	(*RegisterResponse)(nil),                  // 3: kring.v1.RegisterResponse
 	(*HeartbeatRequest)(nil),                  // 4: kring.v1.HeartbeatRequest
-	(*Standby)(nil),                           // 5: kring.v1.Standby
-	(*CopySizes)(nil),                         // 6: kring.v1.CopySizes
-	(*Load)(nil),                              // 7: kring.v1.Load
-	(*HeartbeatResponse)(nil),                 // 8: kring.v1.HeartbeatResponse
-	(*Clocks)(nil),                            // 9: kring.v1.Clocks
-	(*TransferLimits)(nil),                    // 10: kring.v1.TransferLimits
-	(*Handover)(nil),                          // 11: kring.v1.Handover
-	(*LocateRequest)(nil),                     // 12: kring.v1.LocateRequest
-	(*LocateResponse)(nil),                    // 13: kring.v1.LocateResponse
-	(*WatchRingRequest)(nil),                  // 14: kring.v1.WatchRingRequest
-	(*GetClusterRequest)(nil),                 // 15: kring.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),                // 16: kring.v1.GetClusterResponse
-	(*Level)(nil),                             // 17: kring.v1.Level
-	(*RaiseLevelRequest)(nil),                 // 18: kring.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),                // 19: kring.v1.RaiseLevelResponse
-	(*CoordinatorInfo)(nil),                   // 20: kring.v1.CoordinatorInfo
-	(*NodeInfo)(nil),                          // 21: kring.v1.NodeInfo
-	(*GatewayInfo)(nil),                       // 22: kring.v1.GatewayInfo
-	(*PartitionProblem)(nil),                  // 23: kring.v1.PartitionProblem
-	(*ChangePartitionRequest)(nil),            // 24: kring.v1.ChangePartitionRequest
-	(*ChangePartitionResponse)(nil),           // 25: kring.v1.ChangePartitionResponse
-	(*ChangePartitionsRequest)(nil),           // 26: kring.v1.ChangePartitionsRequest
-	(*ChangePartitionsResponse)(nil),          // 27: kring.v1.ChangePartitionsResponse
-	(*RecoverPartitionsRequest)(nil),          // 28: kring.v1.RecoverPartitionsRequest
-	(*RecoverPartitionsResponse)(nil),         // 29: kring.v1.RecoverPartitionsResponse
-	(*GetClusterResponse_MemberIdentity)(nil), // 30: kring.v1.GetClusterResponse.MemberIdentity
-	(*GetClusterResponse_Clash)(nil),          // 31: kring.v1.GetClusterResponse.Clash
-	(*ChangePartitionsRequest_Change)(nil),    // 32: kring.v1.ChangePartitionsRequest.Change
-	(*ChangePartitionsResponse_Result)(nil),   // 33: kring.v1.ChangePartitionsResponse.Result
-	(*RecoverPartitionsRequest_Item)(nil),     // 34: kring.v1.RecoverPartitionsRequest.Item
-	(*RecoverPartitionsResponse_Result)(nil),  // 35: kring.v1.RecoverPartitionsResponse.Result
-	(*Member)(nil),                            // 36: kring.v1.Member
-	(*TransferProgress)(nil),                  // 37: kring.v1.TransferProgress
-	(*LatencyCounts)(nil),                     // 38: kring.v1.LatencyCounts
-	(*Concern)(nil),                           // 39: kring.v1.Concern
-	(*Stall)(nil),                             // 40: kring.v1.Stall
-	(*Delays)(nil),                            // 41: kring.v1.Delays
-	(*HeavyKey)(nil),                          // 42: kring.v1.HeavyKey
-	(*AccessList)(nil),                        // 43: kring.v1.AccessList
-	(*Replica)(nil),                           // 44: kring.v1.Replica
-	(*Partition)(nil),                         // 45: kring.v1.Partition
-	(*Settings)(nil),                          // 46: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 47: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 48: kring.v1.Wait
-	(*Sidelining)(nil),                        // 49: kring.v1.Sidelining
-	(*Balance)(nil),                           // 50: kring.v1.Balance
-	(*StandbyNote)(nil),                       // 51: kring.v1.StandbyNote
-	(ErrorCode)(0),                            // 52: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 53: kring.v1.WatchRingResponse
+	(*NearReads)(nil),                         // 5: kring.v1.NearReads
+	(*Standby)(nil),                           // 6: kring.v1.Standby
+	(*CopySizes)(nil),                         // 7: kring.v1.CopySizes
+	(*Load)(nil),                              // 8: kring.v1.Load
+	(*HeartbeatResponse)(nil),                 // 9: kring.v1.HeartbeatResponse
+	(*Clocks)(nil),                            // 10: kring.v1.Clocks
+	(*TransferLimits)(nil),                    // 11: kring.v1.TransferLimits
+	(*Handover)(nil),                          // 12: kring.v1.Handover
+	(*LocateRequest)(nil),                     // 13: kring.v1.LocateRequest
+	(*LocateResponse)(nil),                    // 14: kring.v1.LocateResponse
+	(*WatchRingRequest)(nil),                  // 15: kring.v1.WatchRingRequest
+	(*GetClusterRequest)(nil),                 // 16: kring.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),                // 17: kring.v1.GetClusterResponse
+	(*Level)(nil),                             // 18: kring.v1.Level
+	(*RaiseLevelRequest)(nil),                 // 19: kring.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),                // 20: kring.v1.RaiseLevelResponse
+	(*CoordinatorInfo)(nil),                   // 21: kring.v1.CoordinatorInfo
+	(*NodeInfo)(nil),                          // 22: kring.v1.NodeInfo
+	(*GatewayInfo)(nil),                       // 23: kring.v1.GatewayInfo
+	(*PartitionProblem)(nil),                  // 24: kring.v1.PartitionProblem
+	(*ChangePartitionRequest)(nil),            // 25: kring.v1.ChangePartitionRequest
+	(*ChangePartitionResponse)(nil),           // 26: kring.v1.ChangePartitionResponse
+	(*ChangePartitionsRequest)(nil),           // 27: kring.v1.ChangePartitionsRequest
+	(*ChangePartitionsResponse)(nil),          // 28: kring.v1.ChangePartitionsResponse
+	(*RecoverPartitionsRequest)(nil),          // 29: kring.v1.RecoverPartitionsRequest
+	(*RecoverPartitionsResponse)(nil),         // 30: kring.v1.RecoverPartitionsResponse
+	nil,                                       // 31: kring.v1.NearReads.OutcomesEntry
+	(*GetClusterResponse_MemberIdentity)(nil), // 32: kring.v1.GetClusterResponse.MemberIdentity
+	(*GetClusterResponse_Clash)(nil),          // 33: kring.v1.GetClusterResponse.Clash
+	(*ChangePartitionsRequest_Change)(nil),    // 34: kring.v1.ChangePartitionsRequest.Change
+	(*ChangePartitionsResponse_Result)(nil),   // 35: kring.v1.ChangePartitionsResponse.Result
+	(*RecoverPartitionsRequest_Item)(nil),     // 36: kring.v1.RecoverPartitionsRequest.Item
+	(*RecoverPartitionsResponse_Result)(nil),  // 37: kring.v1.RecoverPartitionsResponse.Result
+	(*Member)(nil),                            // 38: kring.v1.Member
+	(*TransferProgress)(nil),                  // 39: kring.v1.TransferProgress
+	(*LatencyCounts)(nil),                     // 40: kring.v1.LatencyCounts
+	(*Concern)(nil),                           // 41: kring.v1.Concern
+	(*Stall)(nil),                             // 42: kring.v1.Stall
+	(*Delays)(nil),                            // 43: kring.v1.Delays
+	(*HeavyKey)(nil),                          // 44: kring.v1.HeavyKey
+	(*AccessList)(nil),                        // 45: kring.v1.AccessList
+	(*Replica)(nil),                           // 46: kring.v1.Replica
+	(*Partition)(nil),                         // 47: kring.v1.Partition
+	(*Settings)(nil),                          // 48: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 49: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 50: kring.v1.Wait
+	(*Sidelining)(nil),                        // 51: kring.v1.Sidelining
+	(*Balance)(nil),                           // 52: kring.v1.Balance
+	(*StandbyNote)(nil),                       // 53: kring.v1.StandbyNote
+	(ErrorCode)(0),                            // 54: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 55: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
-	36, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
+	38, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
 	0,  // 1: kring.v1.HeartbeatRequest.role:type_name -> kring.v1.HeartbeatRole
-	7,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
-	37, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
-	38, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
-	39, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
-	40, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	41, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
-	6,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
-	5,  // 9: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
-	42, // 10: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
-	42, // 11: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
-	11, // 12: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	10, // 13: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	9,  // 14: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	43, // 15: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	44, // 16: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	45, // 17: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	36, // 18: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	46, // 19: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	20, // 20: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	21, // 21: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	22, // 22: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	23, // 23: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	17, // 24: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	30, // 25: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	31, // 26: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	47, // 27: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	39, // 28: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	48, // 29: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	49, // 30: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	50, // 31: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
-	51, // 32: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
-	17, // 33: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	36, // 34: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	7,  // 35: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	1,  // 36: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	45, // 37: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	44, // 38: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	45, // 39: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	44, // 40: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	32, // 41: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	33, // 42: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	34, // 43: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	35, // 44: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	45, // 45: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	45, // 46: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	52, // 47: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	44, // 48: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	45, // 49: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	52, // 50: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 51: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 52: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	12, // 53: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	14, // 54: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	15, // 55: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	24, // 56: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	26, // 57: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	28, // 58: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	18, // 59: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 60: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	8,  // 61: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	13, // 62: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	53, // 63: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	16, // 64: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	25, // 65: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	27, // 66: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	29, // 67: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	19, // 68: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	60, // [60:69] is the sub-list for method output_type
-	51, // [51:60] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	8,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
+	39, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
+	40, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
+	41, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	42, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	43, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	7,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
+	6,  // 9: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
+	5,  // 10: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
+	31, // 11: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
+	44, // 12: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
+	44, // 13: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
+	12, // 14: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	11, // 15: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	10, // 16: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	45, // 17: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	46, // 18: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	47, // 19: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	38, // 20: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	48, // 21: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	21, // 22: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	22, // 23: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	23, // 24: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	24, // 25: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	18, // 26: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	32, // 27: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	33, // 28: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	49, // 29: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	41, // 30: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	50, // 31: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	51, // 32: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	52, // 33: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
+	53, // 34: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
+	18, // 35: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	38, // 36: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	8,  // 37: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	5,  // 38: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
+	1,  // 39: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	47, // 40: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	46, // 41: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	47, // 42: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	46, // 43: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	34, // 44: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	35, // 45: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	36, // 46: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	37, // 47: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	47, // 48: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	47, // 49: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	54, // 50: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	46, // 51: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	47, // 52: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	54, // 53: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 54: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 55: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	13, // 56: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	15, // 57: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	16, // 58: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	25, // 59: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	27, // 60: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	29, // 61: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	19, // 62: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 63: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	9,  // 64: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	14, // 65: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	55, // 66: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	17, // 67: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	26, // 68: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	28, // 69: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	30, // 70: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	20, // 71: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	63, // [63:72] is the sub-list for method output_type
+	54, // [54:63] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3341,7 +3425,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
-	file_kring_v1_coordinator_proto_msgTypes[10].OneofWrappers = []any{
+	file_kring_v1_coordinator_proto_msgTypes[11].OneofWrappers = []any{
 		(*LocateRequest_Key)(nil),
 		(*LocateRequest_Partition)(nil),
 	}
@@ -3351,7 +3435,7 @@ func file_kring_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_proto_rawDesc), len(file_kring_v1_coordinator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
