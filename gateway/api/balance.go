@@ -60,8 +60,8 @@ type Amounts struct {
 	BytesShare uint64  `json:"bytes_share"`
 }
 
-// Standbys returns how many copies of the node are out of sync only because it is sidelined. They still receive every write.
-func (n *Node) Standbys() int {
+// SidelinedCopies returns how many copies of the node are out of sync only because it is sidelined. They still receive every write.
+func (n *Node) SidelinedCopies() int {
 	if n.Report == nil || !n.Sidelined || n.Standing != "aside" && n.Standing != "draining" {
 		return 0
 	}

@@ -94,7 +94,7 @@ func balance(s *Snapshot) (copies, primaries float64) {
 			share = float64(n.Weight)
 		}
 		if share > 0 {
-			c.add(float64(n.Copies+n.Standbys()), share)
+			c.add(float64(n.Copies+n.SidelinedCopies()), share)
 			l.add(float64(n.Primaries), primaryWeight(s, n))
 		}
 	}
@@ -151,8 +151,8 @@ func whyFew(s *Snapshot, n *api.Node) string {
 	count("hot", b.HotPartitions, func(h *api.HeavyPartition) (isKind, isOwn bool) { return h.Hot, h.Primary == n.Node })
 	count("large", b.LargePartitions, func(h *api.HeavyPartition) (isKind, isOwn bool) { return h.Large, slices.Contains(h.Nodes, n.Node) })
 	switch {
-	case n.Standbys() > 0:
-		notes = append(notes, "standby")
+	case n.SidelinedCopies() > 0:
+		notes = append(notes, "follows")
 	case n.Standing == "reluctant":
 		notes = append(notes, n.Standing)
 	case n.Primaries == 0 && outsideZones(s, n):

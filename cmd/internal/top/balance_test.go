@@ -26,7 +26,7 @@ func skewed(t testing.TB) *Snapshot {
 	return s
 }
 
-// sidelined is a cluster whose node n2 has only standbys.
+// sidelined is a cluster whose node n2 has only sidelined copies.
 func sidelined(t testing.TB) *Snapshot {
 	s := healthy(t)
 	n := &s.Members.Value.Nodes[1]
@@ -44,7 +44,7 @@ func TestFiguresAreThoseOfThePlanner(t *testing.T) {
 	require.Equal(t, "leads", figures(s)[1].name)
 }
 
-func TestStandbysAreCopies(t *testing.T) {
+func TestSidelinedCopiesCount(t *testing.T) {
 	s := sidelined(t)
 	n := &s.Members.Value.Nodes[1]
 	require.Equal(t, "610", copiesText(n))

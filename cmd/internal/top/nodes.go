@@ -193,10 +193,10 @@ func errorsText(perSecond float64) string {
 
 // copiesText returns how many copies a node has in sync or standing by, and how many more are catching up.
 func copiesText(n *api.Node) string {
-	if n.Report != nil && n.Report.JoiningCopies > n.Standbys() {
+	if n.Report != nil && n.Report.JoiningCopies > n.SidelinedCopies() {
 		return fmt.Sprintf("%d+%d", n.Copies, n.Report.JoiningCopies)
 	}
-	return strconv.Itoa(n.Copies + n.Standbys())
+	return strconv.Itoa(n.Copies + n.SidelinedCopies())
 }
 
 func movesText(to, from int) string {
@@ -231,14 +231,14 @@ func newNodeBars(s *Snapshot, nodes []api.Node) *nodeBars {
 	}
 	for i := range nodes {
 		n := &nodes[i]
-		b.copyScale = max(b.copyScale, float64(n.Copies+n.Standbys()), b.share[n.Node])
+		b.copyScale = max(b.copyScale, float64(n.Copies+n.SidelinedCopies()), b.share[n.Node])
 		b.primaryScale = max(b.primaryScale, float64(n.Primaries), b.perWeight*primaryWeight(s, n))
 	}
 	return b
 }
 
 func (b *nodeBars) copies(n *api.Node) gauge {
-	return scaled(float64(n.Copies+n.Standbys()), b.share[n.Node], b.copyScale)
+	return scaled(float64(n.Copies+n.SidelinedCopies()), b.share[n.Node], b.copyScale)
 }
 func (b *nodeBars) primaries(s *Snapshot, n *api.Node) gauge {
 	return scaled(float64(n.Primaries), b.perWeight*primaryWeight(s, n), b.primaryScale)

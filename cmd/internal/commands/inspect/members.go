@@ -97,7 +97,7 @@ func copiesText(n *api.Node) string {
 		return text
 	}
 	behind := n.Report.JoiningCopies - n.Report.StandbyCopies
-	switch aside := n.Standbys(); {
+	switch aside := n.SidelinedCopies(); {
 	case aside > 0 && behind > 0:
 		return strings.TrimPrefix(fmt.Sprintf("%s, %d sidelined (%d behind)", text, aside, behind), "0, ")
 	case aside > 0:
