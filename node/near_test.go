@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -224,4 +225,43 @@ func TestNearLeasesSurviveTheWire(t *testing.T) {
 	require.Equal(t, replica.NearNoLease, replica.NearRefusal(kringv1.NearRefusal_NEAR_REFUSAL_NO_LEASE))
 	require.Equal(t, replica.NearWritten, replica.NearRefusal(kringv1.NearRefusal_NEAR_REFUSAL_WRITTEN))
 	require.Equal(t, replica.NearExpired, replica.NearRefusal(kringv1.NearRefusal_NEAR_REFUSAL_EXPIRED))
+}
+
+// TestVirtualNearLeasesAddLittleToAGap kills a node at several phases of the leases, with near reads and after they have ended.
+func TestVirtualNearLeasesAddLittleToAGap(t *testing.T) {
+	gap := func(t *testing.T, ofPrimary, near bool, phase time.Duration) (took time.Duration) {
+		bubble(t, func(t *testing.T) {
+			z := newZoned(t, unstartedVirtual(t))
+			ctx, cancel := context.WithCancel(t.Context())
+			var detecting sync.WaitGroup
+			defer detecting.Wait()
+			defer cancel()
+			detecting.Go(func() { z.coordinator.detectFailures(ctx) })
+			victim := z.follower
+			if ofPrimary {
+				victim = z.primary
+			}
+			if !near { // a restart ends the follower's wish for leases
+				z.kill(z.follower)
+				z.start(z.follower)
+			}
+			z.pass(3*time.Second + phase)
+			z.put("k", "before")
+			z.kill(victim)
+			began := time.Now()
+			z.put("k", "after")
+			took = time.Since(began)
+		})
+		return took
+	}
+	for name, ofPrimary := range map[string]bool{"follower": false, "primary": true} {
+		t.Run(name, func(t *testing.T) {
+			var with, without time.Duration
+			for _, phase := range []time.Duration{0, 130 * time.Millisecond} {
+				with, without = max(with, gap(t, ofPrimary, true, phase)), max(without, gap(t, ofPrimary, false, phase))
+			}
+			t.Logf("longest gap: %v with near reads, and %v without", with, without)
+			require.LessOrEqual(t, with, without+300*time.Millisecond)
+		})
+	}
 }
