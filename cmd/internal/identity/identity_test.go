@@ -134,6 +134,8 @@ func server(t *testing.T, s Security) string {
 	kringv1.RegisterDiagnosisServiceServer(g, kringv1.UnimplementedDiagnosisServiceServer{})
 	kringv1.RegisterCheckServiceServer(g, kringv1.UnimplementedCheckServiceServer{})
 	kringv1.RegisterUsageServiceServer(g, kringv1.UnimplementedUsageServiceServer{})
+	kringv1.RegisterFenceServiceServer(g, kringv1.UnimplementedFenceServiceServer{})
+	kringv1.RegisterFenceControlServiceServer(g, kringv1.UnimplementedFenceControlServiceServer{})
 	ended := make(chan error, 1)
 	go func() { ended <- g.Serve(l) }()
 	t.Cleanup(func() { g.Stop(); require.NoError(t, <-ended) })
