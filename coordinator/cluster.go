@@ -169,7 +169,7 @@ func (c *Coordinator) nodeInfos(s *state.State, v plan.View, now time.Time) []*k
 		primaries[s.Table.Partitions[i].Primary.Node]++
 	}
 	gossips, started := c.gossipsNow(), c.starts(gossip.RoleNode)
-	following, _ := v.SidelinedCopies(s.Table)
+	following, _ := v.Standbys(s.Table)
 	out := make([]*kringv1.NodeInfo, 0, len(s.Table.Members))
 	for i := range s.Table.Members {
 		m := &s.Table.Members[i]

@@ -76,7 +76,7 @@ func (b *beat) isDamaged() bool {
 // judgeSoundness returns the soundness of each member, from the heartbeats.
 func (h *heartbeats) judgeSoundness(t *ring.Table, v plan.View) func(ring.NodeID) soundness {
 	all := make(map[ring.NodeID]soundness, len(t.Members))
-	_, behind := v.SidelinedCopies(t)
+	_, behind := v.Standbys(t)
 	for i := range t.Members {
 		m := &t.Members[i]
 		switch b, heard := h.node(m); {

@@ -32,7 +32,7 @@ func (h *heartbeats) noteSidelinedCopies(t *ring.Table, v plan.View) {
 			v[id] = c
 		}
 	}
-	following, behind := v.SidelinedCopies(t)
+	following, behind := v.Standbys(t)
 	h.following = make(map[ring.NodeID]bool, len(following))
 	for id := range following {
 		h.following[id] = behind[id] == 0

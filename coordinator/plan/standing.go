@@ -68,8 +68,8 @@ func (v View) Follows(t *ring.Table, p *ring.Partition, r ring.Replica) bool {
 	return v[r.Node].Follows.Has(p.ID) && t.StandsBy(r) && v.Standing(t.Member(r.Node)) < ring.StandingFull
 }
 
-// SidelinedCopies counts for each sidelined node the joiners that follow the log closely, and the others.
-func (v View) SidelinedCopies(t *ring.Table) (following, behind map[ring.NodeID]int) {
+// Standbys counts for each sidelined node the joiners that follow the log closely, and the others.
+func (v View) Standbys(t *ring.Table) (following, behind map[ring.NodeID]int) {
 	following, behind = map[ring.NodeID]int{}, map[ring.NodeID]int{}
 	for i := range t.Partitions {
 		for _, r := range t.Partitions[i].Joining {

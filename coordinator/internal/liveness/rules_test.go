@@ -54,7 +54,7 @@ func (w *world) canSpare(p *ring.Partition, r ring.Replica) bool {
 }
 
 func (w *world) behind() func(ring.NodeID) bool {
-	_, behind := w.view.SidelinedCopies(w.table())
+	_, behind := w.view.Standbys(w.table())
 	return func(id ring.NodeID) bool { return behind[id] > 0 }
 }
 
