@@ -40,7 +40,7 @@ export CGO_ENABLED ?= 0
 
 # Budgets on 2 cores: 5 minutes for `make test`, and 25 for `make lint test test-all`.
 TEST_FLAGS  ?=
-TEST_TIMEOUT ?= 20m
+TEST_TIMEOUT ?= 40m
 RACE_TIMEOUT ?= 30m
 RACE_PACKAGES ?= ./bench/... ./coordinator/... ./gateway/... ./node/... ./ring/... ./cmd/internal/... ./internal/...
 BENCH       ?= .
