@@ -67,10 +67,12 @@ FIRST ?= 1
 test: $(TOOLS)/gotestsum
 	@.ci/tests quick $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
 
+# The simulator depends on no timing, so it gets the CPU time that the other tests leave while they wait.
 test-all: $(TOOLS)/gotestsum
-	@.ci/tests rest $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
+	@nice -n 19 $(SIM) -timeout 0 -seeds 20000 -first 1000000 >$(BIN)/simulator.log 2>&1 & simulator=$$!; \
+		.ci/tests rest $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS); tests=$$?; \
+		wait $$simulator; seeds=$$?; cat $(BIN)/simulator.log; [ $$tests = 0 ] && [ $$seeds = 0 ]
 	cd $(PEERS) && $(GO) test -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) ./...
-	$(SIM) -timeout $(TEST_TIMEOUT) -seeds 20000 -first 1000000
 
 # No part of .ci/run, because it needs npm.
 test-clients: build
