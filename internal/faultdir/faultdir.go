@@ -105,24 +105,9 @@ func (d Dir) Fail(operation, path string) error {
 	return nil
 }
 
-// names lists the directory. An unreadable directory contains no faults.
-func (d Dir) names() []string {
-	f, err := os.Open(string(d))
-	if err != nil {
-		return nil
-	}
-	defer func() { _ = f.Close() }() // only read
-	names, err := f.Readdirnames(-1)
-	if err != nil {
-		return nil
-	}
-	slices.Sort(names)
-	return names
-}
-
 // Has reports whether the file name exists and applies to path.
 func (d Dir) Has(name, path string) bool {
-	text, err := os.ReadFile(filepath.Join(string(d), name))
+	text, err := d.read(name)
 	if err != nil {
 		return false
 	}
@@ -132,7 +117,7 @@ func (d Dir) Has(name, path string) bool {
 
 // Hang blocks while a file SyncHang applies to path, and for the duration in a file SyncSlow.
 func (d Dir) Hang(operation, path string) {
-	if text, err := os.ReadFile(filepath.Join(string(d), SyncSlow)); err == nil {
+	if text, err := d.read(SyncSlow); err == nil {
 		if slow, err := time.ParseDuration(strings.TrimSpace(string(text))); err == nil {
 			time.Sleep(slow)
 		}
@@ -145,7 +130,7 @@ func (d Dir) Hang(operation, path string) {
 
 // ClockAhead returns how far the wall clock must be ahead.
 func (d Dir) ClockAhead() time.Duration {
-	text, err := os.ReadFile(filepath.Join(string(d), Clock))
+	text, err := d.read(Clock)
 	if err != nil {
 		return 0
 	}
