@@ -31,6 +31,10 @@ func besideMember(empty bool) action {
 func notDisplaced(ctx context.Context, s *strike) (bool, string, error) {
 	id := s.targets[0]
 	c, err := s.config.Strangers.Copy(ctx, id)
+	// On a slow machine, the copy can take longer to open its store than the fault was planned to last.
+	for until := s.clock.Now() + confirmWithin; err == nil && !c.Noticed && !c.Serves && !c.Displaces && s.clock.Now() < until && pause(ctx, askPause); {
+		c, err = s.config.Strangers.Copy(ctx, id)
+	}
 	if err != nil {
 		return false, "", err
 	}
