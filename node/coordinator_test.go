@@ -39,6 +39,7 @@ type coordinator struct {
 	limits    *kringv1.TransferLimits
 	asked     []*kringv1.ChangePartitionsRequest_Change
 	deaf      bool // decides nothing
+	allowed   *int // decides only so many more changes; nil: any number
 	permits   bool // lets nodes give up their stores
 	access    *kringv1.AccessList
 }
@@ -212,6 +213,13 @@ func (m *coordinator) ChangePartitions(
 		m.asked = append(m.asked, change)
 		result := new(kringv1.ChangePartitionsResponse_Result)
 		resp.Results = append(resp.Results, result)
+		if m.allowed != nil {
+			if *m.allowed == 0 {
+				result.Code, result.Message = kverr.Unavailable, "nothing more is decided now"
+				continue
+			}
+			*m.allowed--
+		}
 		desired := ringpb.ToPartition(change.Desired)
 		current := m.table.Partition(desired.ID)
 		next, err := ring.Ask(*current, ring.Epoch(change.ExpectedEpoch), desired, int(m.settings.MinInSync),

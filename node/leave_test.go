@@ -57,3 +57,43 @@ func TestAllStopAtOnce(t *testing.T) {
 		require.GreaterOrEqual(t, v.stopAtOnce(v.members[:2]), leaveTimeout, "one stays")
 	})
 }
+
+// TestStopWaitsWhileHandoversAdvance: slow coordinators prolong a stop, but only up to its limit.
+func TestStopWaitsWhileHandoversAdvance(t *testing.T) {
+	const partitions = 16
+	stop := func(t *testing.T, decidesEvery time.Duration) (took time.Duration, duties int) {
+		t.Helper()
+		v := newVirtual(t, 3, ring.Settings{Partitions: partitions, Replicas: 3, MinInSync: 2})
+		v.healthy()
+		m := v.coordinator
+		allow := func(changes int) {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.allowed = &changes
+		}
+		allow(0)
+		stopped := make(chan time.Duration)
+		go func() { stopped <- v.stopAtOnce(v.members[:1]) }()
+		for took == 0 {
+			select {
+			case <-time.After(decidesEvery):
+				allow(partitions / 4)
+			case took = <-stopped:
+			}
+		}
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.allowed = nil
+		return took, dutiesOf(m.table, v.members[0].id)
+	}
+	bubble(t, func(t *testing.T) {
+		took, duties := stop(t, 800*time.Millisecond)
+		require.Greater(t, took, leaveTimeout)
+		require.Zero(t, duties)
+	})
+	bubble(t, func(t *testing.T) {
+		took, duties := stop(t, 2*time.Second)
+		require.InDelta(t, leaveLimit, took, float64(time.Second))
+		require.Positive(t, duties)
+	})
+}
