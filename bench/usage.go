@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kringdb/kring/bench/internal/cputime"
 )
 
 // usage is the CPU time of this process and of the machine. The machine fields are zero if the system does not report
@@ -27,7 +29,8 @@ func readUsage() usage {
 	if unix.Getrusage(unix.RUSAGE_SELF, &r) == nil {
 		u.process = time.Duration(r.Utime.Nano() + r.Stime.Nano())
 	}
-	u.machineBusy, u.machineIdle = readMachineTime()
+	machine := cputime.Read()
+	u.machineBusy, u.machineIdle = time.Duration(machine.Busy), time.Duration(machine.Idle)
 	return u
 }
 
@@ -36,28 +39,6 @@ func (u usage) since(before usage) usage {
 		elapsed: u.at.Sub(before.at), process: u.process - before.process,
 		machineBusy: u.machineBusy - before.machineBusy, machineIdle: u.machineIdle - before.machineIdle,
 	}
-}
-
-// readMachineTime adds up the first line of /proc/stat. The unit does not matter, because only shares are used.
-func readMachineTime() (busy, idle time.Duration) {
-	b, err := os.ReadFile("/proc/stat")
-	if err != nil {
-		return 0, 0
-	}
-	line, _, _ := strings.Cut(string(b), "\n")
-	const idleField, waitField, guestField = 4, 5, 9
-	for i, f := range strings.Fields(line) {
-		n, err := strconv.ParseInt(f, 10, 64)
-		if err != nil || i >= guestField { // user time already includes guest time
-			continue
-		}
-		if i == idleField || i == waitField {
-			idle += time.Duration(n)
-		} else {
-			busy += time.Duration(n)
-		}
-	}
-	return busy, idle
 }
 
 // LoadAverage returns the machine's load average of the last minute; 0: the system does not report it.

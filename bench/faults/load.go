@@ -38,6 +38,8 @@ type LoadConfig struct {
 	MixedSizes bool
 	// Pause is the average time that a client waits between two operations. Default 20 ms.
 	Pause time.Duration
+	// LongestPause lets the pause grow up to this time while the machine lacks CPU time. Default: it stays at Pause.
+	LongestPause time.Duration
 	// Increments is the number of acknowledged increments after which counting ends. 0: no limit.
 	Increments uint64
 	// EpochOperations is the number of operations after which a hot register gets a new name. So do the lists of Appends.
@@ -63,6 +65,7 @@ func (c LoadConfig) withDefaults() LoadConfig {
 	if c.Pause == 0 {
 		c.Pause = 20 * time.Millisecond
 	}
+	c.LongestPause = max(c.LongestPause, c.Pause)
 	if c.JudgeLimit == 0 {
 		c.JudgeLimit = 30 * time.Second
 	}
@@ -88,6 +91,7 @@ type Load struct {
 	config    LoadConfig
 	shared    *shared
 	workloads []workload
+	pause     atomic.Int64 // the present average
 	stop      chan struct{}
 	running   sync.WaitGroup
 }
@@ -169,6 +173,10 @@ func (l *Load) Counts() Counts { return l.shared.tally.result() }
 
 // Start starts the clients. They run until Stop is called or ctx ends, whatever happens to the cluster.
 func (l *Load) Start(ctx context.Context) {
+	l.pause.Store(int64(l.config.LongestPause))
+	if l.config.LongestPause > l.config.Pause {
+		l.running.Go(func() { l.pace(ctx) })
+	}
 	number := 0
 	for _, w := range l.workloads {
 		for _, c := range w.clients() {
@@ -191,7 +199,7 @@ func (l *Load) run(ctx context.Context, c client, random *rand.Rand) {
 		case <-timer.C:
 		}
 		c.step(ctx)
-		timer.Reset(time.Duration(random.Int64N(int64(2*l.config.Pause) + 1)))
+		timer.Reset(time.Duration(random.Int64N(2*l.pause.Load() + 1)))
 	}
 }
 

@@ -108,6 +108,7 @@ func TestSoak(t *testing.T) {
 	c := b.config(seed(t, rand.Uint64()>>12))
 	c.Duration = duration
 	c.Load.Inserts, c.Load.Pause, c.Load.MixedSizes, c.Load.NearReads = 32, 10*time.Millisecond, true, true
+	c.Load.LongestPause = 400 * time.Millisecond
 	c.LeastAcknowledged = 10_000
 	c.RecoverWithin = 3 * time.Minute // 1,024 partitions are copied to an empty disk
 	c.Plan.Kinds, c.Plan.First = chosen, firstKinds
