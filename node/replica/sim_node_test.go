@@ -45,6 +45,9 @@ type simNode struct {
 	copiedLife int
 	setBack    bool // the next start uses an older copy of the disk
 	old        bool // the node has started with such a copy
+
+	frame Frame // send collects into it, because most frames stay empty
+	pace  simPace
 }
 
 func (w *world) newNode(i int) *simNode {
@@ -404,14 +407,14 @@ func (n *simNode) send(to *simNode) {
 		n.sending[to.index] = false
 		return
 	}
-	f := Frame{}
-	pace := &simPace{node: n}
+	f, pace := &n.frame, &n.pace
+	*f, *pace = Frame{}, simPace{node: n}
 	if n.w.paced {
 		f.Pace = pace
 		f.PreferSnapshots = time.Duration(n.clock())/time.Second%3 != 0
 	}
 	undo := n.w.without.collecting(n)
-	more, err := n.core.Collect(n.clock(), l.peer, &f)
+	more, err := n.core.Collect(n.clock(), l.peer, f)
 	undo()
 	if pace.held {
 		n.after(simHold/4, func() { n.sendSoon(to) })
@@ -420,12 +423,13 @@ func (n *simNode) send(to *simNode) {
 		n.w.fail("%s: collect for %s: %v", n.replica.Node, to.replica.Node, err)
 	}
 	n.startLoads()
-	n.w.without.collected(n, &f)
+	n.w.without.collected(n, f)
 	if f.Empty() && !more {
 		n.sending[to.index] = false
 		return
 	}
-	n.w.transmit(l, &f)
+	sent := *f
+	n.w.transmit(l, &sent)
 	n.after(n.w.between(100*time.Microsecond, 2*time.Millisecond), func() { n.send(to) })
 }
 

@@ -21,7 +21,7 @@ var (
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // the many short runs would spend half of their time on garbage collection
+	debug.SetGCPercent(800) // the many short runs would spend half of their time on garbage collection
 	os.Exit(m.Run())
 }
 

@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"container/heap"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -18,8 +17,6 @@ type world struct {
 	other   *rand.Rand // see aside
 	now     int64      // nanoseconds of true time
 	queue   eventQueue
-	free    []*simEvent
-	order   uint64
 	profile profile
 	paced   bool // joiners are held back at times
 	without *ablation
@@ -163,43 +160,8 @@ func (w *world) pickProfile() profile {
 	return p
 }
 
-type simEvent struct {
-	at    int64
-	order uint64
-	node  *simNode // nil: the event belongs to no node
-	life  int
-	run   func()
-}
-
-type eventQueue []*simEvent
-
-func (q eventQueue) Len() int { return len(q) }
-func (q eventQueue) Less(i, j int) bool {
-	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].order < q[j].order
-}
-func (q eventQueue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *eventQueue) Push(x any)   { *q = append(*q, x.(*simEvent)) }
-func (q *eventQueue) Pop() any {
-	old := *q
-	e := old[len(old)-1]
-	old[len(old)-1] = nil
-	*q = old[:len(old)-1]
-	return e
-}
-
-// schedule adds e to the queue. It reuses the memory of earlier events.
-func (w *world) schedule(e simEvent) {
-	w.order++
-	e.order = w.order
-	var place *simEvent
-	if n := len(w.free); n > 0 {
-		place, w.free = w.free[n-1], w.free[:n-1]
-	} else {
-		place = new(simEvent)
-	}
-	*place = e
-	heap.Push(&w.queue, place)
-}
+// schedule adds e to the queue.
+func (w *world) schedule(e simEvent) { w.queue.push(e) }
 
 // after calls run after d. No crash or pause of a node delays the call.
 func (w *world) after(d time.Duration, run func()) {
@@ -213,11 +175,8 @@ func (n *simNode) after(d time.Duration, run func()) {
 
 // runUntil processes events up to the time end, or until done returns true. It reports whether done returned true.
 func (w *world) runUntil(end int64, done func() bool) bool {
-	for len(w.queue) > 0 && w.queue[0].at <= end {
-		place := heap.Pop(&w.queue).(*simEvent)
-		e := *place
-		*place = simEvent{}
-		w.free = append(w.free, place)
+	for w.queue.due(end) {
+		e := w.queue.pop()
 		w.now = e.at
 		if n := e.node; n != nil {
 			if n.life != e.life || !n.up {
