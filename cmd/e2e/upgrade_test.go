@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
+	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/ring"
@@ -115,7 +118,12 @@ func testUpgrade(t *testing.T, commit string) {
 	require.NoError(t, err)
 	require.Equal(t, level.Newest, level.Level)
 	u.awaitTransaction(t, "a", "b")
-	u.awaitNearReads(t, 0, func(i int) { _, _ = u.get(t.Context(), 0, keyOf(i)) }) // the key may be absent
+	u.awaitNearReads(t, 0, func(i int) {
+		_, err := u.get(t.Context(), 0, keyOf(i))
+		if problem, ok := errors.AsType[*rest.Problem](err); !ok || problem.Status != http.StatusNotFound {
+			require.NoError(t, err)
+		}
+	})
 	for _, id := range []string{"n1", "c1"} {
 		u.refuses(t, id)
 		u.old[id] = false
