@@ -57,10 +57,18 @@ func (g *Gossip) remember() {
 	}()
 }
 
-// memorable returns the addresses of live members, one a line, coordinators first.
+// memorable returns the addresses of live members, one a line. The roles take turns, because the members of a role often get new
+// addresses at the same time.
 func memorable(members []Member, self string) string {
 	members = slices.DeleteFunc(members, func(m Member) bool { return !m.Alive || m.Leaving || m.Address == self })
-	slices.SortStableFunc(members, func(a, b Member) int { return cmp.Compare(a.Role, b.Role) })
+	turns, counts := make(map[string]int, len(members)), map[Role]int{}
+	for _, m := range members {
+		turns[m.Address] = counts[m.Role]
+		counts[m.Role]++
+	}
+	slices.SortFunc(members, func(a, b Member) int {
+		return cmp.Or(cmp.Compare(turns[a.Address], turns[b.Address]), cmp.Compare(a.Role, b.Role))
+	})
 	var b strings.Builder
 	for _, m := range members[:min(len(members), maxRemembered)] {
 		b.WriteString(m.Address + "\n")

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -30,4 +31,16 @@ func TestFindsTheOthersFromANewAddress(t *testing.T) {
 	until(t, node.Gossip, "the coordinator at its new address", func(m map[string]Member) bool {
 		return m["c1"].Alive && m["c1"].GRPCAddress == "127.0.0.1:6001"
 	})
+}
+
+// However many members a role has, they do not displace the other roles.
+func TestRemembersEveryRole(t *testing.T) {
+	var members []Member
+	for role, count := range map[Role]int{RoleCoordinator: 9, RoleNode: 100, RoleGateway: 2} {
+		for i := range count {
+			members = append(members, Member{Role: role, Alive: true, Address: fmt.Sprint(role, "-", i)})
+		}
+	}
+	require.Equal(t, []string{"coordinator-1", "node-0", "gateway-0", "coordinator-2", "node-1", "gateway-1", "coordinator-3", "node-2"},
+		strings.Fields(memorable(members, "coordinator-0")))
 }
