@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -26,7 +27,7 @@ const (
 	lastSublevels = 11
 	// categoryCompaction is Pebble's name for the writes of compactions.
 	categoryCompaction vfs.DiskWriteCategory = "pebble-compaction"
-	// askRoomEvery is how many bytes a compaction writes between two looks at the free space.
+	// askRoomEvery is how many bytes a compaction writes at most between two looks at the free space.
 	askRoomEvery = 64 << 10
 )
 
@@ -107,7 +108,7 @@ type backgroundFile struct {
 
 	space   *space // nil: the table is not that of a compaction
 	leave   uint64 // free bytes that the compaction must not take
-	unasked int    // bytes written since the last look at the free space
+	granted uint64 // bytes that it may write before the next look at the free space
 }
 
 // errCramped ends a compaction before it fills the disk. Pebble then deletes its output, and loses nothing. So the store can try
@@ -115,14 +116,7 @@ type backgroundFile struct {
 var errCramped = fmt.Errorf("the disk has no room for a compaction: %w", syscall.ENOSPC)
 
 func (f *backgroundFile) Write(b []byte) (int, error) {
-	f.unasked += len(b)
-	if f.space != nil && f.unasked >= askRoomEvery {
-		if !f.space.hasRoom(f.leave + uint64(len(b))) {
-			return 0, errCramped
-		}
-		f.unasked = 0
-	}
-	n, err := f.File.Write(b)
+	n, err := f.writeIfRoom(b)
 	worked := time.Since(f.resumed)
 	if worked < workAtOnce {
 		return n, err
@@ -132,6 +126,26 @@ func (f *backgroundFile) Write(b []byte) (int, error) {
 		time.Sleep(min(worked, 2*workAtOnce))
 	}
 	f.resumed = time.Now()
+	return n, err
+}
+
+// writeIfRoom writes b, unless that would take a compaction beyond its room. Others may take that room at any time, so a full disk
+// ends the compaction in the same way.
+func (f *backgroundFile) writeIfRoom(b []byte) (int, error) {
+	if f.space == nil {
+		return f.File.Write(b)
+	}
+	size := uint64(len(b))
+	if f.granted < size {
+		if f.granted = min(f.space.roomAbove(f.leave), max(askRoomEvery, size)); f.granted < size {
+			return 0, errCramped
+		}
+	}
+	f.granted -= size
+	n, err := f.File.Write(b)
+	if errors.Is(err, syscall.ENOSPC) {
+		err = errCramped
+	}
 	return n, err
 }
 

@@ -2,6 +2,7 @@ package store
 
 import (
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,5 +63,49 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 				require.Equal(t, writes*takes, took)
 			}
 		})
+	}
+}
+
+// tightFS reports free bytes, but takes only so many as are left.
+type tightFS struct {
+	vfs.FS
+	free, left *uint64
+}
+
+func (f tightFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: *f.free}, nil
+}
+
+type tightFile struct {
+	vfs.File
+	fs tightFS
+}
+
+func (f tightFile) Write(b []byte) (int, error) {
+	size := uint64(len(b))
+	if *f.fs.left < size {
+		return 0, syscall.ENOSPC
+	}
+	*f.fs.free, *f.fs.left = *f.fs.free-size, *f.fs.left-size
+	return len(b), nil
+}
+
+// A compaction keeps its margin to the byte. If another writer has taken the room meanwhile, it ends without harm too.
+func TestCompactionsEndWithoutRoom(t *testing.T) {
+	const leave, block = 10_000, 1000
+	for _, c := range []struct{ free, left, writes uint64 }{
+		{free: leave - 1, left: leave - 1},
+		{free: leave + 5*block, left: leave + 5*block, writes: 5},
+		{free: leave + 100*block, left: leave + 100*block, writes: 100},
+		{free: 1 << 30, left: 3 * block, writes: 3},
+	} {
+		fs := tightFS{free: &c.free, left: &c.left}
+		table := &backgroundFile{File: tightFile{fs: fs}, space: &space{fs: fs}, leave: leave}
+		for range c.writes {
+			_, err := table.writeIfRoom(make([]byte, block))
+			require.NoError(t, err)
+		}
+		_, err := table.writeIfRoom(make([]byte, block))
+		require.ErrorIs(t, err, errCramped)
 	}
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -85,10 +86,13 @@ func (s *space) margin() uint64 {
 	return min(max(free/4, s.segment+forFlushes), 2*s.segment)
 }
 
-// hasRoom asks whether the disk of the tables has so many bytes free. It returns true if that is unknown.
-func (s *space) hasRoom(bytes uint64) bool {
+// roomAbove asks how much the disk of the tables has free beyond leave. If that is unknown, there is no limit.
+func (s *space) roomAbove(leave uint64) uint64 {
 	usage, err := s.fs.GetDiskUsage(s.dataDir)
-	return err != nil || usage.AvailBytes >= bytes
+	if err != nil {
+		return math.MaxUint64
+	}
+	return max(usage.AvailBytes, leave) - leave
 }
 
 // crampedFor is how long compactions and flushes pause after a compaction had no room. Each flush adds a run to level 0, so

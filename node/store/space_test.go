@@ -122,7 +122,8 @@ func TestDroppedPartitionWaitsForRoom(t *testing.T) {
 				require.Greater(t, l.Stats().DataBytes, uint64(keys*size*5/4))
 
 				q.leave(8 << 20)
-				time.Sleep(2 * time.Minute) //nolint:forbidigo // virtual time
+				// A disk with room waits for further deletions, for a random time.
+				time.Sleep(time.Minute + 2*store.DefaultReclaimAfter) //nolint:forbidigo // virtual time
 				require.Less(t, l.Stats().DataBytes, uint64(keys*size*9/8))
 			})
 		})
