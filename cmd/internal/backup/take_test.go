@@ -334,6 +334,25 @@ func TestTargetThatForbidsOverwritesAndDeletes(t *testing.T) {
 	require.ErrorContains(t, err, "has taken over")
 }
 
+// The run before has lost its claim, and writes one last checkpoint.
+func TestLateCheckpointOfAnotherRunStopsNoBackup(t *testing.T) {
+	for _, taken := range []int{0, 2} {
+		c, to := newModel("source", 4, 1), newMemory()
+		to.immutable = true
+		c.churn(200)
+		name, planted := checkpoints.name(taken), false
+		to.full = func() bool {
+			if _, due := to.files[checkpoints.name(max(taken-1, 0))]; !planted && (due || taken == 0 && len(to.files) > 0) {
+				to.files[name], planted = []byte("late"), true
+			}
+			return false
+		}
+		take(t, c, to)
+		require.Equal(t, "late", string(to.files[name]))
+		require.Equal(t, 1, requireMoments(t, c, to))
+	}
+}
+
 func TestOneUnreadableFileHidesNoBackup(t *testing.T) {
 	c, to := newModel("source", 2, 1), newMemory()
 	c.churn(50)

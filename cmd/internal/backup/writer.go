@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"time"
 
@@ -71,6 +72,14 @@ func (w *writer) writeCheckpoint(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := w.checkpoint.put(ctx, w.target, b); !errors.Is(err, target.ErrRefused) {
+		return err
+	}
+	// The target forbids overwrites, and another run has taken the name. A run that has lost its claim does that once at most.
+	if err := w.claim.check(ctx); err != nil {
+		return err
+	}
+	w.checkpoint.exists = true
 	return w.checkpoint.put(ctx, w.target, b)
 }
 
