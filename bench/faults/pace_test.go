@@ -14,7 +14,8 @@ func TestPaceFollowsTheMachine(t *testing.T) {
 	settled := func(capacity float64) float64 {
 		pause, sum := c.LongestPause, 0.0
 		for i := range 200 {
-			if pause = c.nextPause(pause, 1-rate(pause)/capacity); i >= 100 {
+			pause = c.nextPause(pause, 1-rate(pause)/capacity)
+			if i >= 100 {
 				sum += rate(pause)
 			}
 		}

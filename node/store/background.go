@@ -137,9 +137,10 @@ func (f *backgroundFile) writeIfRoom(b []byte) (int, error) {
 	}
 	size := uint64(len(b))
 	if f.granted < size {
-		if f.granted = min(f.space.roomAbove(f.leave), max(askRoomEvery, size)); f.granted < size {
-			return 0, errCramped
-		}
+		f.granted = min(f.space.roomAbove(f.leave), max(askRoomEvery, size))
+	}
+	if f.granted < size {
+		return 0, errCramped
 	}
 	f.granted -= size
 	n, err := f.File.Write(b)
