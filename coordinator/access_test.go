@@ -186,3 +186,22 @@ func TestBootstrapToken(t *testing.T) {
 	require.NoError(t, (&leader{Coordinator: p.coordinator}).createFirstToken(time.Now()))
 	require.Empty(t, p.coordinator.machine.tokens().encoded.GetTokens())
 }
+
+// TestNoDecisionBeforeTheClusterID: the first leader answers calls a moment before it has stored the ID, the level and the settings.
+// A caller must be able to repeat its call.
+func TestNoDecisionBeforeTheClusterID(t *testing.T) {
+	p := prepareCluster(t, 1, 1).processes[0]
+	p.create()
+	p.coordinator.cfg.Partitions = 0 // the state refuses these settings, so the moment lasts
+	p.run()
+	await.Until(t, "a leader", p.coordinator.led.Load)
+
+	s := server{Coordinator: p.coordinator}
+	_, created := s.PutToken(timeout(t), &kringv1.PutTokenRequest{Token: token("root")})
+	_, raised := s.RaiseLevel(timeout(t), &kringv1.RaiseLevelRequest{})
+	_, registered := s.Register(timeout(t), &kringv1.RegisterRequest{})
+	for _, err := range []error{created, raised, registered} {
+		require.ErrorContains(t, err, "the cluster has no id yet")
+		require.True(t, kverr.Retryable(kverr.CodeOf(err)), err)
+	}
+}

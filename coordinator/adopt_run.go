@@ -187,14 +187,17 @@ func (a *asker) one(ctx context.Context, address string, table bool) (_ *adopt.R
 	return adopt.DecodeRecords(resp)
 }
 
-// checkDeciding returns an error if this coordinator does not lead, or if it was restored and still waits for the
-// nodes. Calls that make decisions or return them check it first.
+// checkDeciding returns an error if this coordinator does not lead, if it was restored and still waits for the nodes, or if
+// a new cluster has no settings yet. Calls that make decisions or return them check it first.
 func (c *Coordinator) checkDeciding() error {
 	if err := c.checkLeading(); err != nil {
 		return err
 	}
 	if c.machine.restored() != nil {
 		return kverr.Retry(kverr.Unavailable, adoptEvery, c.waitingText())
+	}
+	if c.mapFeed.table().Settings.ClusterID == "" {
+		return kverr.Retry(kverr.Unavailable, leadEvery, "the cluster has no id yet: ask again")
 	}
 	return nil
 }

@@ -207,6 +207,12 @@ func (p *process) create() {
 func (p *process) start() {
 	p.t.Helper()
 	p.create()
+	p.run()
+}
+
+// run runs what create has created.
+func (p *process) run() {
+	p.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel, p.done, p.talkDone = cancel, make(chan error, 1), make(chan struct{})
 	go func() { p.done <- p.coordinator.Run(ctx) }()

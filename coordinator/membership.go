@@ -15,9 +15,6 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	if c.mapFeed.table().Settings.ClusterID == "" {
-		return nil, kverr.Retry(kverr.Unavailable, leadEvery, "the cluster has no id yet: ask again")
-	}
 	if err := checkLevel(c.mapFeed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
 		return nil, err
 	}

@@ -54,8 +54,8 @@ func (w *walk) follow(example string) {
 	w.t.Helper()
 	for _, step := range strings.Split("\n"+example, "\n$ ")[1:] {
 		command, want, _ := strings.Cut(step, "\n")
-		if strings.HasPrefix(command, "export ") {
-			w.env = strings.Split(strings.TrimSuffix(w.run(command+"; env -0"), "\x00"), "\x00")
+		if assignments, ok := strings.CutPrefix(command, "export "); ok { // export itself would hide the failure of a $(command)
+			w.env = strings.Split(strings.TrimSuffix(w.run("set -a; "+assignments+"; env -0"), "\x00"), "\x00")
 			continue
 		}
 		got := w.run(command)
