@@ -2,6 +2,9 @@ module github.com/kringdb/kring
 
 go 1.26.0
 
+// The linters put copies of packages there, while the tests list all packages.
+ignore ./bin
+
 require (
 	charm.land/bubbletea/v2 v2.1.1
 	charm.land/lipgloss/v2 v2.0.6
