@@ -67,11 +67,12 @@ FIRST ?= 1
 test: $(TOOLS)/gotestsum
 	@.ci/tests quick $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
 
-# The simulator depends on no timing, so it gets the CPU time that the other tests leave while they wait.
+# The state machines and the simulator depend on no timing, so they get the CPU time that the other tests leave while they wait.
 test-all: $(TOOLS)/gotestsum
-	@nice -n 19 $(SIM) -timeout 0 -seeds 20000 -first 1000000 >$(BIN)/simulator.log 2>&1 & simulator=$$!; \
+	@{ nice -n 19 .ci/tests pure $(TOOLS)/gotestsum -timeout 0 $(TEST_FLAGS) && \
+		nice -n 19 $(SIM) -timeout 0 -seeds 20000 -first 1000000; } >$(BIN)/pure.log 2>&1 & background=$$!; \
 		.ci/tests rest $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS); tests=$$?; \
-		wait $$simulator; seeds=$$?; cat $(BIN)/simulator.log; [ $$tests = 0 ] && [ $$seeds = 0 ]
+		wait $$background; pure=$$?; cat $(BIN)/pure.log; [ $$tests = 0 ] && [ $$pure = 0 ]
 	cd $(PEERS) && $(GO) test -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) ./...
 
 # No part of .ci/run, because it needs npm.
