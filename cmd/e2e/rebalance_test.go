@@ -237,7 +237,7 @@ func figureRebalance(t *testing.T) {
 	}
 	r.step(change{
 		name: "10 to 7", nodes: []string{"n1", "n3", "n4", "n5", "n6", "n8", "n10"}, least: float64(held),
-		begin: func() { r.drain(leaving...) }, end: func() { r.remove(leaving...) },
+		begin: func() { r.succeeds(t, append([]string{"drain"}, leaving...)...) }, end: func() { r.remove(leaving...) },
 	})
 	r.conclude(stop())
 }
@@ -294,13 +294,6 @@ func (r *rebalancing) requireNoFailure(o *outcome, name string) {
 func (r *rebalancing) join(ids ...string) {
 	for _, id := range ids {
 		require.NoError(r.t, r.Start(id))
-	}
-}
-
-func (r *rebalancing) drain(ids ...string) {
-	for _, id := range ids {
-		_, err := r.rest[0].Start(r.t.Context(), api.OperationRequest{Kind: "drain", Node: id}, "drain "+id)
-		require.NoError(r.t, err)
 	}
 }
 
