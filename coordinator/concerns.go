@@ -134,7 +134,7 @@ func (h *heartbeats) reports(t *ring.Table, oldVersion uint64, offset time.Durat
 	for i := range t.Members {
 		m := &t.Members[i]
 		if b, ok := h.nodes[m.Node]; ok && b.boot == m.Boot && b.load != nil {
-			nodes[m.Node] = h.reportOf(&b, oldVersion, offset, now)
+			nodes[m.Node] = h.reportOf(&b, t, oldVersion, offset, now)
 		}
 	}
 	var gateways []health.Member
@@ -146,17 +146,15 @@ func (h *heartbeats) reports(t *ring.Table, oldVersion uint64, offset time.Durat
 	return nodes, gateways
 }
 
-func (h *heartbeats) reportOf(b *beat, oldVersion uint64, offset time.Duration, now time.Time) health.Node {
+func (h *heartbeats) reportOf(b *beat, t *ring.Table, oldVersion uint64, offset time.Duration, now time.Time) health.Node {
 	n := health.Node{
 		Member: health.Member{Concerns: b.concerns, Ahead: clockReading{b.skew, b.told}.ahead(offset)},
 		Load:   b.load, Stalls: b.stalls, StalledSince: b.stalledSince,
 		StaleMap: b.tableVersion < oldVersion && now.Sub(b.began) >= staleAfter,
+		SetBack:  h.copiesAhead(b, t, now),
 	}
 	if b.kept != 0 { // without the delay of the heartbeat
 		n.Ahead = time.Duration(b.wall - b.kept)
-	}
-	if b.ahead > 0 && now.Sub(b.aheadSince) >= h.hungAfter {
-		n.SetBack = int(b.ahead)
 	}
 	for id, since := range b.silent {
 		if now.Sub(since) > h.hungAfter && now.Sub(h.nodes[id].began) > h.hungAfter {

@@ -325,7 +325,7 @@ func TestNewRolesAreForThoseThatCanTakeThem(t *testing.T) {
 func TestCoordinatorsThatWereSetBack(t *testing.T) {
 	table := statetest.Formed(t).State.Table
 	h := listener()
-	ahead := func(r *kringv1.HeartbeatRequest) { r.PartitionsAhead = 3 }
+	ahead := func(r *kringv1.HeartbeatRequest) { r.PartitionsAhead, r.TableVersion = 3, table.Version }
 	beats(t, h, 0, 2800, ahead, 1, 2)
 	beats(t, h, 0, 2800, nil, 3, 4)
 	none, copies := h.setBack(table, after(2900))
@@ -339,4 +339,19 @@ func TestCoordinatorsThatWereSetBack(t *testing.T) {
 	require.Equal(t, 3, copies)
 	nodes, _ = h.setBack(table, after(10_000))
 	require.Empty(t, nodes, "who is silent says nothing")
+}
+
+// During a join, decisions follow each other so fast that a node always knows some that its partition map lacks.
+func TestANodeThatLacksTheNewestMapProvesNoSetBack(t *testing.T) {
+	table := statetest.Formed(t).State.Table
+	for behind, want := range map[uint64]int{0: 3, 1: 0} {
+		h := listener()
+		beats(t, h, 0, 6000, func(r *kringv1.HeartbeatRequest) {
+			r.PartitionsAhead, r.TableVersion, r.Load = 3, table.Version-behind, &kringv1.Load{}
+		}, 1)
+		_, copies := h.setBack(table, after(6000))
+		require.Equal(t, want, copies, "the log and the metric, %d versions behind", behind)
+		reports, _ := h.reports(table, 0, 0, after(6000))
+		require.Equal(t, want, reports["n1"].SetBack, "the status, %d versions behind", behind)
+	}
 }

@@ -369,16 +369,24 @@ func (h *heartbeats) node(m *ring.Member) (beat, bool) {
 	return b, ok && b.boot == m.Boot
 }
 
-// setBack lists the members whose copies have had higher epochs than the partition map for hungAfter, although they
-// have this map. Those epochs were decided, but these coordinators do not know them. So the state of the coordinators
-// was set back, for example by a restored backup.
+// copiesAhead returns how many of the node's copies follow decisions that t lacks. So the state of the coordinators was
+// set back, for example by a restored backup. A node compares its epochs with its own partition map. If that map is
+// older than t, the comparison proves nothing: a copy learns a decision from its primary, often before the map arrives.
+func (h *heartbeats) copiesAhead(b *beat, t *ring.Table, now time.Time) int {
+	if b.tableVersion < t.Version || now.Sub(b.aheadSince) < h.hungAfter {
+		return 0
+	}
+	return int(b.ahead)
+}
+
+// setBack lists the members that have copiesAhead, and counts these copies.
 func (h *heartbeats) setBack(t *ring.Table, now time.Time) (nodes []string, copies int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range t.Members {
 		m := &t.Members[i]
 		b, ok := h.nodes[m.Node]
-		if ok && b.boot == m.Boot && b.ahead > 0 && now.Sub(b.aheadSince) >= h.hungAfter && h.heardWithin(m, h.silentAfter, now) {
+		if ok && b.boot == m.Boot && h.copiesAhead(&b, t, now) > 0 && h.heardWithin(m, h.silentAfter, now) {
 			nodes = append(nodes, string(m.Node))
 			copies += int(b.ahead)
 		}
