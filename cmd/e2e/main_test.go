@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -96,6 +97,7 @@ func loadTime(t *testing.T) time.Duration {
 // fixture is a running cluster.
 type fixture struct {
 	*local.Cluster
+	logs  string         // the directory with the logs of members that are processes
 	bases []string       // addresses of the gateways: http://IP:PORT
 	rest  []*rest.Client // one for each gateway
 	redis []string       // with Request.Redis, one for each gateway: IP:PORT
@@ -118,7 +120,7 @@ func start(t *testing.T, request local.Request, runner func(dir string, t *local
 // startLaidOut is start for an existing layout. The logs are below dir. The members in later do not start yet.
 func startLaidOut(t *testing.T, dir string, layout *local.Topology, runner local.Runner, later ...string) *fixture {
 	t.Helper()
-	f := &fixture{Cluster: local.New(layout, runner)}
+	f := &fixture{Cluster: local.New(layout, runner), logs: filepath.Join(dir, "logs")}
 	for _, m := range layout.Of(local.Gateway) {
 		base := "http://" + m.HTTP
 		c, err := rest.New([]string{base})
@@ -134,7 +136,7 @@ func startLaidOut(t *testing.T, dir string, layout *local.Topology, runner local
 			t.Errorf("the cluster did not stop cleanly: %v", err)
 		}
 		if t.Failed() {
-			showLogs(t, filepath.Join(dir, "logs"))
+			showLogs(t, f.logs)
 		}
 	})
 	for _, m := range layout.Members {
@@ -190,6 +192,21 @@ func showLogs(t *testing.T, dir string) {
 			continue
 		}
 		t.Logf("%s, the end of it:\n%s", filepath.Base(path), text[max(0, len(text)-logTail):])
+	}
+}
+
+// requireNoErrorLogged is for a cluster in which nothing has failed. An error in its logs is a false alarm.
+func (f *fixture) requireNoErrorLogged(t *testing.T) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(f.logs, "*.log"))
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, path := range files {
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		for line := range strings.Lines(string(text)) {
+			require.NotContains(t, line, " level=ERROR ")
+		}
 	}
 }
 

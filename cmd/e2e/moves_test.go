@@ -44,6 +44,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	require.Greater(t, requests, int64(1000))
 	f.readAll(t, 0, n, 0)
 	f.audit(t, n)
+	f.requireNoErrorLogged(t)
 }
 
 // startWithout starts all nodes but one. The cluster forms without that node.
@@ -131,7 +132,26 @@ func (f *fixture) waitEvenFor(t *testing.T, within time.Duration, nodes []string
 			}
 			return len(counts) == len(nodes) && float64(highest) <= most*float64(total)/float64(len(nodes))
 		}
-		return moving == 0 && even(copies, 1.08) && even(leads, 1.10), state, nil
+		placed := moving == 0 && even(copies, 1.08)
+		if !placed || even(leads, 1.10) {
+			return placed, state, nil
+		}
+		weighed, err := f.primariesFollowLoad(ctx)
+		return weighed, state, err
 	}), "even over %v", nodes)
 	t.Logf("%v: even after %v: %s", nodes, time.Since(began).Round(100*time.Millisecond), state)
+}
+
+// primariesFollowLoad reports whether the cluster has hot partitions, and each node has the primaries that the plan gives it. Their
+// numbers then differ on purpose: a node with a hot partition has fewer other primaries.
+func (f *fixture) primariesFollowLoad(ctx context.Context) (bool, error) {
+	var status api.Cluster
+	if err := f.rest[0].JSON(ctx, api.ClusterPath, nil, &status); err != nil || status.Balance == nil || status.Balance.HotPartitions == 0 {
+		return false, err
+	}
+	plan, err := f.rest[0].Rebalance(ctx)
+	if err != nil {
+		return false, err
+	}
+	return !slices.ContainsFunc(plan.Nodes, func(n api.Balance) bool { return n.PrimariesBefore != n.PrimariesAfter }), nil
 }

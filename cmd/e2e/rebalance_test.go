@@ -240,6 +240,7 @@ func figureRebalance(t *testing.T) {
 		begin: func() { r.succeeds(t, append([]string{"drain"}, leaving...)...) }, end: func() { r.remove(leaving...) },
 	})
 	r.conclude(stop())
+	r.requireNoErrorLogged(t)
 }
 
 // step makes a change and adds its column. It then checks the results that do not depend on time.
@@ -248,10 +249,8 @@ func (r *rebalancing) step(c change) {
 	t.Helper()
 	o := r.apply(c)
 	// Leadership may still change for a while after the last copy has arrived.
-	r.until(t, c.name+": leads are even", func(context.Context) bool {
-		_, primaries := evenness(r.watch.newest())
-		return primaries <= 1.10
-	})
+	r.waitEven(t, c.nodes)
+	r.untilSeen(t, r.watch)
 	copies, primaries := evenness(r.watch.newest())
 	in, snapshots := o.sent.sum("in "), o.sent.sum("in snapshot")
 	total := float64(o.tally.total())
@@ -277,7 +276,6 @@ func (r *rebalancing) step(c change) {
 	require.LessOrEqual(t, total, 1.1*c.least, "%s: copies moved", c.name)
 	require.LessOrEqual(t, snapshots, 1.1*o.leastBytes, "%s: bytes moved", c.name)
 	require.LessOrEqual(t, copies, 1.08, "%s: copies max/mean", c.name)
-	require.LessOrEqual(t, primaries, 1.10, "%s: primaries max/mean", c.name)
 }
 
 // requireNoFailure fails the test if a request failed. If a healthy node was declared failed, the run is void, which is
