@@ -157,8 +157,10 @@ func (s *State) restart(index uint64, now int64, old *ring.Member, m ring.Member
 			m.Node, m.Boot, old.Boot)
 	}
 	if old.Start != 0 && !slices.Contains(startsBefore, old.Start) {
-		return kverr.Newf(kverr.WrongStore, "the data directory of node %s (store %x) knows nothing of its newest start: it is a copy or "+
-			"was set back, and lacks what was written since; start the original, or empty this one", m.Node, uint64(m.Store))
+		// A node forgets its earlier starts once the cluster has accepted a newer one. So either side can be the outdated one.
+		return kverr.Newf(kverr.WrongStore, "the data directory of node %s (store %x) does not continue from the last start that the "+
+			"coordinators know: if their directories are old copies, keep this one and run 'kring coordinator rebuild'; otherwise this "+
+			"one is a copy or was set back: start the original, or empty this one", m.Node, uint64(m.Store))
 	}
 	reopened, err := s.reopen(m.Replica())
 	if err != nil {

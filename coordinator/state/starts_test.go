@@ -11,6 +11,19 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
+// If the coordinators are the outdated side, the node's directory has the only present data.
+func TestCoordinatorsThatMissedAStartAdviseToKeepTheDirectory(t *testing.T) {
+	s := statetest.Formed(t)
+	c := statetest.RegisterCommand("k", statetest.Member(1))
+	r := c.GetRegister()
+	r.Member.BootCount, r.Member.StartId = 2, 20
+	require.NoError(t, s.Apply(c))
+	r.Member.BootCount, r.Member.StartId, r.StartsBefore = 4, 40, []uint64{30}
+	err := s.Apply(c)
+	statetest.Refused(t, kverr.WrongStore, err)
+	require.ErrorContains(t, err, "keep this one and run 'kring coordinator rebuild'")
+}
+
 // A data directory restored from a backup is refused, even after as many starts as the original.
 func TestADirectoryThatWasSetBackIsRefused(t *testing.T) {
 	s := statetest.Formed(t)
