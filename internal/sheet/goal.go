@@ -1,6 +1,7 @@
 package sheet
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -24,17 +25,25 @@ func Goal(t Test, sheet, figure, result, goal string, met bool) {
 	New(sheet, goalHeader...).Row(t, figure, result, goal, Met(met))
 }
 
-// Missed returns the rows of a Markdown page that miss their goals. Each cell follows the name of its column.
+// Missed returns the rows of a Markdown page that miss their goals. Each cell follows the name of its column. An empty
+// first cell continues the row above.
 func Missed(page string) (rows []string) {
-	var header []string
+	var (
+		header []string
+		first  string
+	)
 	for line := range strings.Lines(page) {
 		line, isRow := strings.CutPrefix(strings.TrimSuffix(strings.TrimSpace(line), " |"), "| ")
 		cells := strings.Split(line, " | ")
+		if isRow {
+			first = cmp.Or(cells[0], first)
+			cells[0] = first
+		} else if !strings.HasPrefix(line, "|-") {
+			header, first = nil, ""
+		}
 		met := slices.IndexFunc(header, func(name string) bool { return strings.HasSuffix(name, metColumn) })
 		switch {
-		case strings.HasPrefix(line, "|-"):
 		case !isRow:
-			header = nil
 		case header == nil:
 			header = cells
 		case met >= 0 && len(cells) == len(header) && cells[met] == missed:

@@ -21,6 +21,11 @@ func TestMissedFindsOnlyGoals(t *testing.T) {
 	require.Equal(t, []string{"GET; ratio: 1", "illness: slow disk; after a kill: "}, Missed(pageWithGoals()))
 }
 
+func TestAMissedRowNamesTheRowThatItContinues(t *testing.T) {
+	page := "| system | load | met |\n|---|---|---|\n| a | 1 | yes |\n| b | 1 | yes |\n|  | 3 | no |\n"
+	require.Equal(t, []string{"system: b; load: 3"}, Missed(page))
+}
+
 func FuzzMissed(f *testing.F) {
 	f.Add(pageWithGoals())
 	f.Fuzz(func(t *testing.T, page string) {
