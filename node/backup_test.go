@@ -131,7 +131,7 @@ func TestPages(t *testing.T) {
 	s := c.members[0].node.backups
 	_, err = s.ReadPage(ctx, &kringv1.ReadPageRequest{Until: last.Version + 1})
 	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "a primary that is behind serves no page")
-	c.members[0].node.pacer.tell(&kringv1.TransferLimits{BytesPerSecond: 1})
+	c.members[0].node.budget.Tell(&kringv1.TransferLimits{BytesPerSecond: 1})
 	s.Charge(1 << 30)
 	require.Equal(t, "a=1 b deleted 0 false", read(log), "the log must not wait for the limit")
 	resp, err := b.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: id, Records: records[:2]})

@@ -58,7 +58,7 @@ const theBenchmark = "the benchmark" // not in the output
 
 var rests = []stage{
 	{theBenchmark, []string{
-		project + "node.inParallel", project + "node.times", project + "node.allocations", project + "node.budget", "golang.org/x/sync/errgroup",
+		project + "node.inParallel", project + "node.times", project + "node.allocations", project + "node.stageCosts", "golang.org/x/sync/errgroup",
 	}},
 	{"client: the rest", []string{project + "ring/client."}},
 	{"node: the rest", []string{project + "node"}},
@@ -89,15 +89,15 @@ func BenchmarkBudget(b *testing.B) {
 		return err
 	}
 	times(b, budgetKeys, put)
-	b.Run("put", func(b *testing.B) { budget(b, put) })
-	b.Run("get/first", func(b *testing.B) { budget(b, get) }) // from Pebble's tables, if b.N is at most budgetKeys
+	b.Run("put", func(b *testing.B) { stageCosts(b, put) })
+	b.Run("get/first", func(b *testing.B) { stageCosts(b, get) }) // from Pebble's tables, if b.N is at most budgetKeys
 	times(b, budgetKeys, get)
-	b.Run("get/kept", func(b *testing.B) { budget(b, get) }) // from the value caches of the nodes
+	b.Run("get/kept", func(b *testing.B) { stageCosts(b, get) }) // from the value caches of the nodes
 }
 
 // budget measures the CPU time of b.N operations. Then it runs a tenth as many operations and records all their
 // allocations.
-func budget(b *testing.B, op func(ctx context.Context, i int) error) {
+func stageCosts(b *testing.B, op func(ctx context.Context, i int) error) {
 	var cpu bytes.Buffer
 	require.NoError(b, pprof.StartCPUProfile(&cpu), "-cpuprofile is in the way")
 	inParallel(b, budgetCallers, op)

@@ -26,7 +26,7 @@
 //  1. The coordinators make this node a joiner of a partition. Its cached ring delivers that (Node.take).
 //  2. If the primary's log cannot supply what the joiner lacks, the protocol requests a snapshot. The joiner asks the primary
 //     for it (move_receive.go).
-//  3. The primary sends the snapshot in chunks (move_send.go), within the coordinators' limits (move_pace.go). It keeps the later
+//  3. The primary sends the snapshot in chunks (move_send.go), within the coordinators' limits (package budget). It keeps the later
 //     entries in its log (move_pins.go).
 //  4. The joiner installs the snapshot into a new generation of its store, and the protocol switches to that (incoming.finish).
 //     The later entries follow as for any write. Heartbeats report the progress (move_progress.go).

@@ -70,6 +70,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		Transfers:             n.movesTold(),
 		TransferBytesSent:     n.pacedSent.Load(),
 		TransferBytesReceived: n.pacedReceived.Load(),
+		MoveTimes:             n.budget.Times(),
 		NewestLevel:           ring.NewestLevel,
 		BackingUp:             n.backups.WasActive(),
 		Concerns:              n.cfg.Concerns.Get(),
@@ -110,7 +111,7 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 	if req.GetLeaving() && resp.GetNobodyStays() {
 		wake(n.alone)
 	}
-	if n.pacer.tell(resp.GetTransferLimits()) {
+	if n.budget.Tell(resp.GetTransferLimits()) {
 		wake(n.receiver.due) // there may be more places for snapshots
 	}
 	if resp.GetEmptyStorePermitted() {

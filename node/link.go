@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -200,13 +201,13 @@ func (l *link) introduce(stream grpc.BidiStreamingClient[kringv1.PeerFrame, krin
 func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1.PeerFrame, kringv1.PeerFrame], broken chan error) error {
 	var frame replica.Frame
 	var encoder frameEncoder
-	pace := &linkPace{pacer: l.node.pacer}
+	pace := &budget.Link{Budget: l.node.budget}
 	held := time.NewTimer(time.Hour)
 	defer held.Stop()
 	for {
 		held.Stop()
-		if pace.hold > 0 {
-			held.Reset(pace.hold)
+		if pace.Hold > 0 {
+			held.Reset(pace.Hold)
 		}
 		select {
 		case <-ctx.Done():
@@ -218,14 +219,14 @@ func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1
 			return err
 		case <-l.due:
 		case <-held.C:
-		case <-pace.changed:
+		case <-pace.Changed:
 		}
 		runtime.Gosched() // more entries and acks join the frame
 		for more := true; more; {
 			var err error
 			frame = replica.Frame{Appends: frame.Appends[:0], Acks: frame.Acks[:0], Messages: frame.Messages[:0], Pace: pace}
-			frame.PreferSnapshots = l.node.pacer.yieldsToClients()
-			pace.reset()
+			frame.PreferSnapshots = l.node.budget.HasClients()
+			pace.Reset()
 			if more, err = l.collect(&frame); err != nil {
 				l.node.engine.fail(fmt.Errorf("node: the log cannot be read, so this node stops: %w", err))
 				return err

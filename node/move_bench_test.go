@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
 )
@@ -51,7 +52,7 @@ func BenchmarkSyncsDuringTransfer(b *testing.B) {
 			out, err := a.store.Snapshot(1)
 			require.NoError(b, err)
 			for n := 1; n > 0 && ctx.Err() == nil; {
-				chunk, err := out.Next(nil, chunkBytes)
+				chunk, err := out.Next(nil, budget.ChunkBytes)
 				require.NoError(b, err)
 				n = len(chunk)
 				moved += n << 10

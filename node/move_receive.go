@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -30,9 +31,24 @@ type receiver struct {
 	waiting   []replica.Fetch // at most one for each partition, because the protocol requests one at a time
 	running   map[ring.PartitionID]*incoming
 	failures  map[ring.PartitionID]failures
-	receiving places    // of running
-	storing   int       // of running: they are complete and wait for the store, so they take no place
-	started   time.Time // of the newest snapshot
+	receiving places // of running
+	storing   int    // of running: they are complete and wait for the store, so they take no place
+}
+
+// places counts the running snapshots.
+type places struct{ all, rereplications int }
+
+// free reports whether another snapshot may start. A re-replication waits only for others of its kind, because other moves
+// may be very slow.
+func (p *places) free(limit int, rereplication bool) bool {
+	return p.all < limit || rereplication && p.rereplications < limit
+}
+
+func (p *places) add(n int, rereplication bool) {
+	p.all += n
+	if rereplication {
+		p.rereplications += n
+	}
 }
 
 type failures struct {
@@ -105,12 +121,9 @@ func (r *receiver) run(ctx context.Context) {
 func (r *receiver) next(ctx context.Context, now time.Time) (inCtx context.Context, in *incoming, after time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	limit := r.node.pacer.atOnce()
+	limit := r.node.budget.Places()
 	if len(r.waiting) == 0 || !r.receiving.free(limit, true) || r.storing >= storingPerPlace*limit {
 		return nil, nil, 0
-	}
-	if wait := r.started.Add(r.node.pacer.snapshotsApart()).Sub(now); wait > 0 {
-		return nil, nil, wait
 	}
 	if r.node.disk().ownPressure() == pressureExhausted {
 		return nil, nil, moveRetryMax
@@ -136,7 +149,7 @@ func (r *receiver) next(ctx context.Context, now time.Time) (inCtx context.Conte
 	in = &incoming{node: r.node, Fetch: r.waiting[best], rereplication: most > 0}
 	inCtx, in.cancel = context.WithCancel(ctx)
 	r.waiting = slices.Delete(r.waiting, best, best+1)
-	r.running[in.Partition], r.started = in, now
+	r.running[in.Partition] = in
 	r.receiving.add(1, in.rereplication)
 	return inCtx, in, 0
 }
@@ -189,7 +202,7 @@ func (r *receiver) receive(ctx context.Context, in *incoming) {
 		fail := r.failures[request.Partition]
 		pause := min(moveRetryMin<<min(fail.count, 10), moveRetryMax)
 		if kverr.CodeOf(err) == kverr.Busy {
-			pause = 0 // the primary soon has a place for this snapshot; meanwhile, others can be received
+			pause = 0 // a primary of an older release limits its snapshots; meanwhile, others can be received
 		} else {
 			fail.count++
 		}
@@ -264,23 +277,25 @@ func (in *incoming) run(ctx context.Context) (err error) {
 	}
 	in.sum = newItemSum()
 	for last := false; !last; {
+		asked := time.Now()
 		chunk, err := stream.Recv()
 		if err != nil {
 			return kverr.FromGRPC(err)
 		}
 		stall.Reset(moveStall)
 		began := time.Now()
+		n.budget.NoteReceiving(began.Sub(asked))
 		if last, err = in.take(chunk); err != nil {
 			return err
 		}
-		n.pacer.yield(ctx, in.Partition, time.Since(began))
+		n.budget.Yield(ctx, in.Partition, time.Since(began))
 	}
 	return nil
 }
 
 // moveWindow is the most bytes that a sender may have in flight: a few chunks. The joiner reads the next chunk
 // only when it has stored the previous one. So a slow disk slows the sender down.
-const moveWindow = 4 * chunkBytes
+const moveWindow = 4 * budget.ChunkBytes
 
 func moveWindows() []grpc.DialOption {
 	return []grpc.DialOption{grpc.WithStaticStreamWindowSize(moveWindow), grpc.WithStaticConnWindowSize(moveWindow)}

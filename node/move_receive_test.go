@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -37,31 +38,14 @@ func TestSnapshotsReuseConnections(t *testing.T) {
 	require.Equal(t, connectivity.Shutdown, first.GetState())
 }
 
-func TestSnapshotsAreSpreadAndLimited(t *testing.T) {
-	n := newCluster(t, 3, one).members[0].node
-	n.pacer.tell(&kringv1.TransferLimits{Transfers: 2, FetchesApartMicros: 5000})
-	f, now := newReceiver(n), time.Now()
-	f.add([]replica.Fetch{{Partition: 1}, {Partition: 2}, {Partition: 3}})
-	starts := func(after time.Duration) bool {
-		_, in, _ := f.next(t.Context(), now.Add(after))
-		return in != nil
-	}
-	require.True(t, starts(0))
-	require.False(t, starts(4*time.Millisecond))
-	require.True(t, starts(5*time.Millisecond))
-	require.False(t, starts(time.Second), "both places are taken")
-	f.received(f.running[1])
-	require.True(t, starts(time.Second))
-}
-
 func TestMovesBeginWithTheFewestCopies(t *testing.T) {
-	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, pacer: newPacer()}
+	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, budget: budget.New()}
 	table := &ring.Table{Settings: ring.Settings{Replicas: 3}}
 	for id, copies := range []int{3, 3, 2, 1} {
 		table.Partitions = append(table.Partitions, ring.Partition{ID: ring.PartitionID(id), InSync: make([]ring.Replica, copies)})
 	}
 	n.table.Store(table)
-	n.pacer.tell(&kringv1.TransferLimits{Transfers: 1})
+	n.budget.Tell(&kringv1.TransferLimits{Transfers: 1})
 	f := newReceiver(n)
 	next := func() *incoming {
 		_, in, _ := f.next(t.Context(), time.Now())

@@ -4,10 +4,12 @@ import (
 	"context"
 	"testing"
 
+	dto "github.com/prometheus/client_model/go"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -80,28 +82,11 @@ func TestSnapshotsAreRefused(t *testing.T) {
 	} {
 		require.Equal(t, test.code, refusal(t, source, test.req), name)
 	}
-	require.Zero(t, source.node.pacer.inUse(), "none of them took a place")
-
-	for range defaultPlaces {
-		_, err := source.node.pacer.place(t.Context(), 99) // no re-replication
-		require.NoError(t, err)
-	}
-	require.Equal(t, kverr.Busy, refusal(t, source, req))
-	for range defaultPlaces {
-		source.node.pacer.leave(false)
-	}
 	stream, err := kringv1.NewPeerServiceClient(dial(t, source.node)).Snapshot(t.Context(), req)
 	require.NoError(t, err)
 	chunk, err := stream.Recv()
 	require.NoError(t, err, "and it is given to whom it is for")
 	require.NotNil(t, chunk.Header)
-}
-
-// inUse returns how many places for snapshots are taken.
-func (p *pacer) inUse() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.taken.all
 }
 
 // other returns an in-sync replica that is not the primary.
@@ -115,7 +100,7 @@ func other(p ring.Partition) ring.Replica {
 }
 
 // TestSnapshotEndsWithItsJoiner: a move that waits ends when the replica no longer joins the partition, and when
-// the joiner disconnects. Its place is then free again.
+// the joiner disconnects.
 func TestSnapshotEndsWithItsJoiner(t *testing.T) {
 	for name, end := range map[string]struct {
 		by   func(c *cluster, joiner ring.Replica, cancel context.CancelFunc)
@@ -128,21 +113,23 @@ func TestSnapshotEndsWithItsJoiner(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c, source, _, req := asking(t)
-			source.node.pacer.tell(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
-			wait, _ := source.node.pacer.try(0, 2*chunkBytes)
-			require.Zero(t, wait, "from here on its bucket is overdrawn")
+			source.node.budget.Tell(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
+			source.node.budget.Charge(0, budget.ChunkBytes)
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
 			stream, err := kringv1.NewPeerServiceClient(dial(t, source.node)).Snapshot(ctx, req)
 			require.NoError(t, err)
-			await.Until(t, "the transfer has its place", func() bool { return source.node.pacer.inUse() == 1 })
 			chunk, err := stream.Recv()
 			require.NoError(t, err)
 			require.NotNil(t, chunk.Header)
 			end.by(c, ringpb.ToReplica(req.Replica), cancel)
 			_, err = stream.Recv()
 			require.Equal(t, end.code, kverr.CodeOf(kverr.FromGRPC(err)))
-			await.Until(t, "the place is free again", func() bool { return source.node.pacer.inUse() == 0 })
+			await.Until(t, "the sender has stopped", func() bool {
+				var sending dto.Metric
+				require.NoError(t, source.node.metrics.sending.Write(&sending))
+				return sending.GetGauge().GetValue() == 0
+			})
 		})
 	}
 }

@@ -19,10 +19,8 @@ import (
 )
 
 const (
-	chunkBytes    = 256 << 10              // of items in one message, unless one item is larger
-	moveStall     = 15 * time.Second       // a snapshot without progress for this long is aborted
-	moveAlive     = moveStall / 3          // how often a sender that waits for a limit shows that it is alive
-	moveBusyAfter = 100 * time.Millisecond // sent with Busy
+	moveStall = 15 * time.Second // a snapshot without progress for this long is aborted
+	moveAlive = moveStall / 3    // how often a sender that waits for a limit shows that it is alive
 )
 
 // Snapshot sends a partition to one of its joiners. This node must be the primary.
@@ -31,17 +29,10 @@ func (n *Node) Snapshot(req *kringv1.SnapshotRequest, stream grpc.ServerStreamin
 	if refusal != nil {
 		return kverr.ToGRPC(refusal)
 	}
-	release, err := n.pacer.place(stream.Context(), ring.PartitionID(req.Partition))
-	if err != nil {
-		return kverr.ToGRPC(err)
-	}
 	out := &outgoing{node: n, id: ring.PartitionID(req.Partition), joiner: joiner, stream: stream}
 	done := make(chan error, 1)
-	n.sending.Go(func() { // Run waits for it before the caller closes the store
-		defer release()
-		done <- out.run()
-	})
-	err = out.watch(done)
+	n.sending.Go(func() { done <- out.run() }) // Run waits for it before the caller closes the store
+	err := out.watch(done)
 	n.metrics.snapshotEnded("out", err)
 	return kverr.ToGRPC(err)
 }
@@ -136,7 +127,7 @@ func (o *outgoing) run() (err error) {
 	var items []store.Item
 	for {
 		began := time.Now()
-		if items, err = snapshot.Next(items[:0], n.pacer.chunkBytes(o.id)); err != nil {
+		if items, err = snapshot.Next(items[:0], n.budget.NextChunkBytes()); err != nil {
 			return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
 		}
 		chunk.Items = chunk.Items[:0]
@@ -153,7 +144,7 @@ func (o *outgoing) run() (err error) {
 		if err := o.send(chunk); err != nil || chunk.Last {
 			return err
 		}
-		n.pacer.yield(o.stream.Context(), o.id, worked)
+		n.budget.Yield(o.stream.Context(), o.id, worked)
 		chunk = &kringv1.SnapshotChunk{Items: chunk.Items}
 	}
 }
@@ -167,7 +158,7 @@ func (o *outgoing) send(chunk *kringv1.SnapshotChunk) error {
 		if !o.begun {
 			cost, o.begun = size+movecost.Copy, true
 		}
-		if err := n.pacer.wait(o.stream.Context(), o.id, cost, moveAlive, alive); err != nil {
+		if err := n.budget.Take(o.stream.Context(), o.id, cost, moveAlive, alive); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
 	"github.com/kringdb/kring/proto/codec"
@@ -60,14 +61,10 @@ func TestLimitsHoldMoves(t *testing.T) {
 	c := newClusterOn(t, 3, one, shortLog)
 	c.fill(64)
 	m := c.wipe()
-	c.coordinator.limit(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
+	c.coordinator.limit(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1, Transfers: 1})
 	for _, other := range c.members {
 		if other != m {
-			await.Until(t, "the limits are known", func() bool {
-				other.node.pacer.mu.Lock()
-				defer other.node.pacer.mu.Unlock()
-				return other.node.pacer.told != nil
-			})
+			await.Until(t, "the limits are known", func() bool { return other.node.budget.Places() == 1 })
 		}
 	}
 	c.start(m)
@@ -84,7 +81,7 @@ func TestLimitsHoldMoves(t *testing.T) {
 	require.Equal(t, string(p.Primary.Node), told.GetFrom().GetNodeId())
 	require.True(t, p.IsJoining(m.node.self()))
 	require.Greater(t, told.BytesTotal, uint64(3<<20))
-	require.Less(t, told.BytesDone, uint64(2*chunkBytes), "no more than what a bucket holds at first, and a chunk")
+	require.Less(t, told.BytesDone, uint64(2*budget.ChunkBytes), "no more than what a bucket holds at first, and a chunk")
 	require.InDelta(t, time.Now().UnixMilli(), told.StartedUnixMillis, float64(time.Minute.Milliseconds()))
 
 	c.coordinator.limit(&kringv1.TransferLimits{})
@@ -137,13 +134,13 @@ func TestSnapshotHasCredit(t *testing.T) {
 	sent := source.node.pacedSent.Load
 	await.Until(t, "the window is used", func() bool { return sent() > moveWindow })
 	before := sent()
-	require.Never(t, func() bool { return sent() > moveWindow+3*chunkBytes }, 300*time.Millisecond, time.Millisecond)
+	require.Never(t, func() bool { return sent() > moveWindow+3*budget.ChunkBytes }, 300*time.Millisecond, time.Millisecond)
 	t.Logf("%d KiB, then %d KiB are under way, of a window of %d KiB", before>>10, sent()>>10, moveWindow>>10)
 	items := 0
 	for !chunk.Last {
 		chunk, err = stream.Recv()
 		require.NoError(t, err)
-		require.LessOrEqual(t, chunk.SizeVT(), chunkBytes+64<<10)
+		require.LessOrEqual(t, chunk.SizeVT(), budget.ChunkBytes+64<<10)
 		items += len(chunk.Items)
 	}
 	require.GreaterOrEqual(t, items, 128)

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
@@ -73,7 +74,7 @@ type Node struct {
 	changer      *changer
 	joins        *changer
 	receiver     *receiver
-	pacer        *pacer
+	budget       *budget.Budget
 	checker      *integrity.Checker
 	repairer     *integrity.Repairer
 	frozen       *frozen.States
@@ -125,7 +126,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("node: the store belongs to node %q, not %q: give the data directory of %[2]s or --id %[1]s", identity.Node, cfg.ID)
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), pacer: newPacer(), refusals: rate.Sometimes{Interval: time.Second},
+		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), budget: budget.New(), refusals: rate.Sometimes{Interval: time.Second},
 		beat: make(chan struct{}, 1), halted: make(chan struct{}), drained: make(chan struct{}, 1),
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
 		closing: make(chan struct{}), parting: make(chan struct{}),

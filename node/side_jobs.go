@@ -58,7 +58,7 @@ const noPartition = ring.PartitionID(ring.MaxPartitions)
 
 // pace waits until the rate limit of moves allows a side job to use bytes.
 func (n *Node) pace(ctx context.Context, bytes int) error {
-	return n.pacer.wait(ctx, noPartition, bytes, time.Hour, func() error { return nil })
+	return n.budget.Take(ctx, noPartition, bytes, time.Hour, func() error { return nil })
 }
 
 // reservePaced is pace for bytes that count as sent.
@@ -72,7 +72,7 @@ func (n *Node) reservePaced(ctx context.Context, bytes int) error {
 
 // chargePaced is reservePaced without the wait. It may overdraw the limit.
 func (n *Node) chargePaced(bytes int) {
-	(&linkPace{pacer: n.pacer}).Sent(noPartition, bytes)
+	n.budget.Charge(noPartition, bytes)
 	n.pacedSent.Add(uint64(bytes))
 }
 

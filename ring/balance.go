@@ -177,19 +177,42 @@ func (p *placer) spreadOnce(part *placedPartition) bool {
 
 // fillLow fills nodes that are below their share up to the lower bound. New nodes need this most. The copies come from
 // the most loaded holders: first of partitions that prefer the node, then in the order of rendezvous hashing.
+//
+// A plan moves one copy of a partition at most. If the nodes lack more than that, each first gets its part of the partitions. Otherwise
+// the last node would stay empty until the next plan.
 func (p *placer) fillLow() {
+	lacking, movable := 0, 0
 	for i := range p.nodes {
-		if n := &p.nodes[i]; n.receives && n.load < n.low {
-			p.fillNode(int32(i))
+		if n := &p.nodes[i]; n.receives {
+			lacking += max(n.low-n.load, 0)
+		}
+	}
+	for i := range p.partitions {
+		movable += oneIf(p.mayGive(&p.partitions[i]))
+	}
+	for _, portion := range [...]int{min(movable, lacking), lacking} {
+		for i := range p.nodes {
+			if n := &p.nodes[i]; n.receives && n.load < n.low {
+				p.fillNode(int32(i), n.load+(n.low-n.load)*portion/lacking)
+			}
+		}
+		if portion == lacking {
+			return
 		}
 	}
 }
 
-func (p *placer) fillNode(node int32) {
+// mayGive reports whether part is ordinary and has a copy that may move.
+func (p *placer) mayGive(part *placedPartition) bool {
+	return part.large == 0 && slices.ContainsFunc(part.holders, func(h holder) bool { return p.movable(part, h) })
+}
+
+// fillNode moves copies to a node until it has as many as goal.
+func (p *placer) fillNode(node int32, goal int) {
 	candidates := cheapestFirst{rest: make(candidateHeap, 0, len(p.partitions))}
 	for i := range p.partitions {
 		part := &p.partitions[i]
-		if part.large == 0 && !part.holds(node) && slices.ContainsFunc(part.holders, func(h holder) bool { return p.movable(part, h) }) {
+		if !part.holds(node) && p.mayGive(part) {
 			candidates.rest = append(candidates.rest, candidate{part, p.cost(part, node)})
 		}
 	}
@@ -201,7 +224,7 @@ func (p *placer) fillNode(node int32) {
 	for turn := range 2 * giverRounds {
 		round, primaries := turn%giverRounds, turn >= giverRounds || p.copies == 1
 		for c := range candidates.all {
-			if n.load >= n.low {
+			if n.load >= goal {
 				return
 			}
 			if round == 0 && c.cost >= 0 {

@@ -48,7 +48,7 @@ func TestFigures(t *testing.T) {
 		{"NoCoordinators", figureNoCoordinators},
 		{"Return", figureReturn},
 		{"Increments", figureIncrements},
-		{"Rebalance", figureRebalance},
+		{"Growth", figureGrowth},
 		{"Guard", figureGuard},
 		{"MoveCost", figureMoveCost},
 		{"Join", figureJoin},

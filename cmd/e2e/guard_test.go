@@ -59,8 +59,7 @@ func figureGuard(t *testing.T) {
 }
 
 func (r *rebalancing) sixth() change {
-	copies := float64(r.Topology().Partitions * r.Topology().Replicas)
-	return change{name: "5 to 6", nodes: r.control.Nodes(), least: copies / 6, grows: true, begin: func() { r.join("n6") }}
+	return change{name: "5 to 6", nodes: r.control.Nodes(), grows: true, begin: func() { r.join("n6") }}
 }
 
 // limit changes the limits of moves.

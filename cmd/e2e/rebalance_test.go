@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -14,9 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench"
-	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
-	"github.com/kringdb/kring/gateway/api"
 )
 
 const (
@@ -97,9 +94,7 @@ func (r *rebalancing) halfLoad(grown float64) (rate float64, what string) {
 type change struct {
 	name  string
 	begin func()
-	end   func()   // runs once all is even again; nil: nothing
 	nodes []string // nodes that have copies after the change
-	least float64  // minimum number of copies that must move
 	// grows reports that the change adds nodes. They share the machine with the other nodes and the clients. So the
 	// client latency without moves is measured again after the copies have moved, with the same number of nodes.
 	grows bool
@@ -112,7 +107,6 @@ type outcome struct {
 	tally       moveTally
 	sent        transferred
 	took        time.Duration
-	leastBytes  float64
 	failed      int
 	failure     string
 	failovers   float64 // nodes that were declared failed, although none has failed
@@ -137,10 +131,6 @@ func (r *rebalancing) apply(c change) outcome {
 	stop()
 	o.moves = r.tr.next()
 	o.sent = r.transfers(r.t).since(sent)
-	o.leastBytes = c.least * r.copyBytes()
-	if c.end != nil {
-		c.end()
-	}
 	r.waitHealthy(r.t)
 	r.untilSeen(r.t, r.watch)
 	o.tally = r.watch.take()
@@ -160,13 +150,6 @@ func (r *rebalancing) apply(c change) outcome {
 		}
 	}
 	return o
-}
-
-// copyBytes returns the average size of a partition's copy. It counts only keys and values.
-func (r *rebalancing) copyBytes() float64 {
-	bulk := float64(len(r.tr.newest)) * float64(trafficKeyBytes+trafficValueBytes)
-	inserts := float64(r.tr.load.Counts().Operations["insert"][faults.OK]) * (128 + 20)
-	return (bulk + inserts) / float64(r.Topology().Partitions)
 }
 
 // progress logs the progress of the moves every progressEvery.
@@ -217,67 +200,6 @@ func (o *outcome) latencies() []measure {
 
 func rounded10(d time.Duration) time.Duration { return d.Round(10 * time.Microsecond) }
 
-// figureRebalance changes a cluster from 5 nodes to 6, to 10 and to 7.
-func figureRebalance(t *testing.T) {
-	out := newFigures("rebalance", "5, 6, 10 and 7 nodes under load")
-	defer func() { out.show(t) }()
-	grown := grownPeak(t, 10)
-	r := startRebalancing(t, out, 10, false)
-	rate, what := r.halfLoad(grown)
-	out.conditions = append(out.conditions, fmt.Sprintf("%d keys of 1 KiB, %d partitions, %s", len(r.tr.newest), r.Topology().Partitions, what))
-	stop := r.tr.start(t, rate)
-	copies := float64(r.Topology().Partitions * r.Topology().Replicas)
-	five := r.control.Nodes()[:5]
-	six, ten := append(five[:5:5], "n6"), append(five[:5:5], "n6", "n7", "n8", "n9", "n10")
-	r.step(change{name: "5 to 6", nodes: six, least: copies / 6, grows: true, begin: func() { r.join("n6") }})
-	r.step(change{name: "6 to 10", nodes: ten, least: 4 * copies / 10, grows: true, begin: func() { r.join("n7", "n8", "n9", "n10") }})
-	leaving, held := []string{"n2", "n7", "n9"}, 0
-	for _, id := range leaving {
-		held += copiesOf(r.watch.newest(), id)
-	}
-	r.step(change{
-		name: "10 to 7", nodes: []string{"n1", "n3", "n4", "n5", "n6", "n8", "n10"}, least: float64(held),
-		begin: func() { r.succeeds(t, append([]string{"drain"}, leaving...)...) }, end: func() { r.remove(leaving...) },
-	})
-	r.conclude(stop())
-	r.requireNoErrorLogged(t)
-}
-
-// step makes a change and adds its column. It then checks the results that do not depend on time.
-func (r *rebalancing) step(c change) {
-	t := r.t
-	t.Helper()
-	o := r.apply(c)
-	// Leadership may still change for a while after the last copy has arrived.
-	r.waitEven(t, c.nodes)
-	r.untilSeen(t, r.watch)
-	copies, primaries := evenness(r.watch.newest())
-	in, snapshots := o.sent.sum("in "), o.sent.sum("in snapshot")
-	total := float64(o.tally.total())
-	r.out.column(c.name, append(o.latencies(),
-		measured("took", "%v", rounded(o.took)),
-		measured("copies moved; relative to the minimum", "%.0f; %.2f", total, total/c.least),
-		measured("bytes moved; relative to the minimum", "%s; %.2f", mib(in), in/o.leastBytes),
-		measured("of them from logs, including new writes", "%s", mib(in-snapshots)),
-		measured("copies in sync, at least", "%d", o.tally.least),
-		measured("copies that fell behind", "%d", o.tally.behind),
-		measured("copies deleted too early", "%d", len(o.tally.early)),
-		measured("nodes declared failed", "%.0f", o.failovers),
-		measured("copies, most loaded node relative to the mean", "%.3f", copies),
-		measured("primaries, the same", "%.3f", primaries),
-	)...)
-	atMost(t, r.out.name, c.name+": p99 during the moves, relative to none", o.slowdown(), 2)
-	t.Logf("%s: took %v, %d requests failed", c.name, rounded(o.took), o.failed)
-	require.Empty(t, o.tally.early, c.name)
-	r.requireNoFailure(&o, c.name)
-	if o.tally.behind == 0 {
-		require.GreaterOrEqual(t, o.tally.least, int(r.Topology().Replicas), c.name)
-	}
-	require.LessOrEqual(t, total, 1.1*c.least, "%s: copies moved", c.name)
-	require.LessOrEqual(t, snapshots, 1.1*o.leastBytes, "%s: bytes moved", c.name)
-	require.LessOrEqual(t, copies, 1.08, "%s: copies max/mean", c.name)
-}
-
 // requireNoFailure fails the test if a request failed. If a healthy node was declared failed, the run is void, which is
 // no success either. In that case the machine is too busy for the nodes' deadlines, or the nodes miss them because of a
 // bug.
@@ -292,20 +214,6 @@ func (r *rebalancing) requireNoFailure(o *outcome, name string) {
 func (r *rebalancing) join(ids ...string) {
 	for _, id := range ids {
 		require.NoError(r.t, r.Start(id))
-	}
-}
-
-// remove stops drained nodes and removes them from the cluster.
-func (r *rebalancing) remove(ids ...string) {
-	t := r.t
-	for _, id := range ids {
-		require.NoError(t, r.Stop(id))
-		op, err := r.rest[0].Start(t.Context(), api.OperationRequest{Kind: "remove", Node: id}, "remove "+id)
-		require.NoError(t, err)
-		r.until(t, op.Kind+" "+id, func(ctx context.Context) bool {
-			now, err := r.rest[0].Operation(ctx, op.ID)
-			return err == nil && now.State == "done"
-		})
 	}
 }
 

@@ -75,7 +75,7 @@ func figureScaleOut(t *testing.T) {
 				o := l.start(t)
 				o.ok(t, "bench", "load", "--keys", scaleOutKeys, "--quiet")
 				for _, m := range o.Topology().Of(local.Node) {
-					limitCPU(t, o.Handle(m.ID).(*local.Process).Pid())
+					limitCPU(t, o.Handle(m.ID).(*local.Process).Pid(), shareMicros)
 				}
 				for _, workload := range workloads {
 					c, run := cell{l, workload}, o.runShared(t, workload, l.nodes*callersOfNode)
@@ -137,8 +137,8 @@ func (o *operated) runShared(t *testing.T, workload string, callers int) scaleOu
 	return scaleOutRun{r.Throughput, (count(framesSent) - frames) / operations, (count(logSyncs) - syncs) / operations}
 }
 
-// limitCPU moves a process into a control group with a node's share, until the test ends.
-func limitCPU(t *testing.T, pid int) {
+// limitCPU moves a process into a control group with a share of sharePeriodMicros, until the test ends.
+func limitCPU(t *testing.T, pid, shareMicros int) {
 	root := "/sys/fs/cgroup"
 	limits := [][2]string{{"cpu.max", fmt.Sprint(shareMicros, sharePeriodMicros)}}
 	if _, err := os.Stat(root + "/cpu/cpu.cfs_quota_us"); err == nil { // version 1

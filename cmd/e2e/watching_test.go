@@ -176,23 +176,3 @@ func copiesOf(t *ring.Table, id string) (n int) {
 	}
 	return n
 }
-
-// evenness returns the highest count divided by the mean, for in-sync copies and for primaries. The mean covers the
-// nodes that hold copies.
-func evenness(t *ring.Table) (copies, primaries float64) {
-	held, led := map[ring.NodeID]int{}, map[ring.NodeID]int{}
-	for i := range t.Partitions {
-		for _, r := range t.Partitions[i].InSync {
-			held[r.Node]++
-		}
-		led[t.Partitions[i].Primary.Node]++
-	}
-	spread := func(counts map[ring.NodeID]int) float64 {
-		highest, total := 0, 0
-		for _, n := range counts {
-			highest, total = max(highest, n), total+n
-		}
-		return float64(highest) * float64(len(held)) / float64(max(total, 1))
-	}
-	return spread(held), spread(led)
-}

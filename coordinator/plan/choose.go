@@ -44,17 +44,23 @@ func (in *Input) parts(p ring.PartitionID) uint32 {
 	return uint32(min(bytes/partBytes+1, placeParts))
 }
 
+// While clients send requests, a node has only busyPlaces moves in progress: one sends its data while the other one is decided. More
+// would share the same budget, so each would end later, and a move gives relief only at its end. Re-replications may take twice as many
+// places, so they never wait for other moves.
+const busyPlaces = 2
+
 // slots counts moves in parts of a place: those that each node receives, those that it sends as a primary, and the total.
 type slots struct {
 	input        *Input
+	hasClients   bool
 	perNode, all uint32
 	in, out      map[ring.NodeID]uint32
 	used         uint32
 }
 
-func newSlots(in *Input) *slots {
+func newSlots(in *Input, hasClients bool) *slots {
 	return &slots{
-		input: in, perNode: in.Rebalance.GetTransfersPerNode() * placeParts, all: in.Rebalance.GetTransfers() * placeParts,
+		input: in, hasClients: hasClients, perNode: in.Rebalance.GetTransfersPerNode() * placeParts, all: in.Rebalance.GetTransfers() * placeParts,
 		in: map[ring.NodeID]uint32{}, out: map[ring.NodeID]uint32{},
 	}
 }
@@ -70,8 +76,19 @@ func (s *slots) take(p *ring.Partition, to ring.NodeID) {
 	s.out[p.Primary.Node] += parts
 }
 
-func (s *slots) free(p *ring.Partition, to ring.NodeID) bool {
-	return s.used < s.all && s.in[to] < s.perNode && s.out[p.Primary.Node] < s.perNode
+// ofNode returns how many parts of a place each node has for moves of a rank.
+func (s *slots) ofNode(at rank) uint32 {
+	switch {
+	case !s.hasClients:
+		return s.perNode
+	case at < rankDrain:
+		return min(s.perNode, 2*busyPlaces*placeParts)
+	}
+	return min(s.perNode, busyPlaces*placeParts)
+}
+
+func (s *slots) free(p *ring.Partition, to ring.NodeID, at rank) bool {
+	return s.used < s.all && max(s.in[to], s.out[p.Primary.Node]) < s.ofNode(at)
 }
 
 // choose selects the changes to decide now. Surplus copies leave, and joiners start in the order of their rank, within
@@ -79,7 +96,7 @@ func (s *slots) free(p *ring.Partition, to ring.NodeID) bool {
 func (m *Plan) choose(in *Input) {
 	t := in.Table
 	m.changes, m.wishes, m.state = nil, nil, Counts{Cramped: m.cramped}
-	used := newSlots(in)
+	used := newSlots(in, in.HasClients)
 	var queues [ranks][]ring.PartitionID
 	for i := range m.seen {
 		v := &m.seen[i]
@@ -99,14 +116,13 @@ func (m *Plan) choose(in *Input) {
 			used.take(p, r.Node)
 		}
 		m.state.UnderWay += len(v.coming)
-		if v.wish != (PrimaryWish{}) {
+		if v.sheds != shedNothing && !m.doubtful && len(m.changes) < maxChanges && v.mayShed(in, p) {
+			next, why := v.shed(p)
+			m.changes = append(m.changes, changeTo(&next, why))
+		} else if v.wish != (PrimaryWish{}) { // a handover names an epoch, so it would fail beside the change
 			m.wishes = append(m.wishes, v.wish)
 		}
 		if v.sheds != shedNothing {
-			if !m.doubtful && len(m.changes) < maxChanges && v.mayShed(in, p) {
-				next, why := v.shed(p)
-				m.changes = append(m.changes, changeTo(&next, why))
-			}
 			m.state.toDrop++
 			continue
 		}
@@ -118,6 +134,7 @@ func (m *Plan) choose(in *Input) {
 			queues[at] = append(queues[at], p.ID)
 		}
 	}
+	m.sortByRelief(in, queues[rankDrain:])
 	for at, queue := range queues {
 		for _, id := range bySenders(t, queue) {
 			m.begin(in, &t.Partitions[id], rank(at), used)
@@ -158,7 +175,7 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 			m.stale = max(m.stale, outdated)
 			m.state.Waiting++
 			continue
-		case i >= v.begin, m.doubtful && at >= rankDrain, reason == "" && len(m.changes) >= maxChanges, at != rankUrgent && !used.free(p, r.Node):
+		case i >= v.begin, m.doubtful && at >= rankDrain, reason == "" && len(m.changes) >= maxChanges, at != rankUrgent && !used.free(p, r.Node, at):
 			m.state.Waiting++
 			continue
 		}

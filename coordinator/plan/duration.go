@@ -10,21 +10,20 @@ import (
 const handoversEvery = 200 * time.Millisecond
 
 // LeastDuration returns how long moves take at least, under the limits of in and the present client load. copyCost counts against
-// the rate for each copy. The slowest of four things sets the time:
+// the rate for each copy. The slowest of three things sets the time:
 //
 //   - The rate of each primary, which starts slowly while there are clients.
 //   - The places for moves. A move keeps its place for two decisions.
-//   - The spacing of the snapshots that one node receives.
 //   - The handovers of a draining node.
 func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Duration {
 	m.mu.Lock()
 	clients := m.throttle.watching
 	m.mu.Unlock()
-	apart, spacing, share := gatherFor, time.Duration(0), 1.0
+	apart, share := gatherFor, 1.0
 	if clients {
-		apart, spacing, share = GatherForClients, snapshotsApart, throttleBegin
+		apart, share = GatherForClients, throttleBegin
 	}
-	var bytes, sent, received, copies, handovers busiest
+	var bytes, sent, received, handovers busiest
 	var parts uint64
 	for i := range moves {
 		mv := &moves[i]
@@ -40,14 +39,12 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		bytes.add(primary.Node, mv.Bytes+copyCost)
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
-		copies.add(mv.To.Node, 1)
 	}
-	places := newSlots(in)
-	rounds := max(max(sent.most, received.most)/uint64(places.perNode), parts/uint64(places.all))
+	places := newSlots(in, clients)
+	rounds := max(max(sent.most, received.most)/uint64(places.ofNode(rankLevel)), parts/uint64(places.all))
 	return max(
 		sendingTime(bytes.most, in.Rebalance.GetNodeBytesPerSecond(), share),
 		time.Duration(rounds)*2*apart,
-		time.Duration(copies.most)*spacing,
 		time.Duration(handovers.most/maxHandoversOfNode)*handoversEvery,
 	)
 }

@@ -29,11 +29,12 @@ func TestLeastDuration(t *testing.T) {
 
 	m.throttle.watching = true
 	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
-	require.Equal(t, 100*snapshotsApart, least(1<<40, 200, 200))
+	require.Equal(t, 50*2*GatherForClients, least(1<<40, 200, 200), "n3 receives two copies at once")
 
 	for i := range moves {
 		moves[i].From, moves[i].Reason = table.Partitions[0].Primary, ring.ReasonDrain
 	}
+	m.throttle.watching = false
 	require.Equal(t, 12*handoversEvery, least(1<<40, 200, 200), "n1 hands over 50 partitions")
 }
 

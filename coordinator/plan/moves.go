@@ -38,6 +38,7 @@ type Moves struct {
 	settings       *kringv1.Rebalance
 	rereplications map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by the node of their primary; sorted
 	need           need                     // of the moves at the last look
+	limit          limit                    // of the moves when the throttle last looked
 	pace           Pace
 }
 
@@ -46,6 +47,7 @@ type movingNode struct {
 	boot     uint64
 	at       time.Time
 	received meter
+	times    moveTimes
 	incoming map[ring.PartitionID]*incomingMove
 }
 
@@ -56,14 +58,16 @@ type incomingMove struct {
 }
 
 // NewMoves returns Moves without moves.
-func NewMoves() *Moves { return &Moves{nodes: map[ring.NodeID]*movingNode{}, throttle: newThrottle()} }
+func NewMoves() *Moves {
+	return &Moves{nodes: map[ring.NodeID]*movingNode{}, throttle: throttle{share: 1}}
+}
 
 // Forget drops everything, because this coordinator has gained or lost leadership.
 func (m *Moves) Forget(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.nodes)
-	m.throttle, m.throttled = newThrottle(), time.Time{}
+	m.throttle, m.throttled, m.limit = throttle{share: 1}, time.Time{}, limit{}
 	m.moved, m.looked, m.version, m.recent, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
 	m.clients.forget(now)
 	m.pace.forget()
@@ -88,6 +92,7 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	}
 	n.at = now
 	n.received.add(now, req.GetTransferBytesReceived())
+	n.times.add(req, now)
 	told := req.GetTransfers()
 	if len(told) > 0 || req.GetBackingUp() {
 		m.moved = now
@@ -133,16 +138,17 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	for id, n := range m.nodes {
 		if now.Sub(n.at) > nodeForgets && t.Member(id) == nil {
 			delete(m.nodes, id)
+			m.limit = limit{}
 		}
 	}
 	if now.Sub(m.throttled) < movesEvery {
 		return
 	}
-	m.throttled, m.recent = now, m.clients.waited(time.Time{}, now, 0)
+	m.throttled, m.recent, m.limit = now, m.clients.waited(time.Time{}, now, 0), m.findLimit(now)
 	m.throttle.look(throttleLook{
 		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
-		need: m.need, recent: m.recent, fresh: m.clients.waited(m.throttle.evidenceFrom(), now, m.throttle.threshold),
-		harmed: m.clients.waited(m.throttle.evidenceFrom(), now, rereplicationTolerance*m.throttle.threshold),
+		need: m.need, busy: m.limit.busy && m.limit.kind != limitLink,
+		recent: m.recent, fresh: m.clients.waited(m.throttle.evidenceFrom(), now, m.throttle.threshold),
 	})
 }
 
@@ -185,9 +191,12 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 	return rereplications, needs
 }
 
-// snapshotsApart spreads the small copies that one decision starts, while clients send requests. If a node took them all at once,
-// its writes would wait for a core until the last one is stored. A small copy costs its two nodes about 8 ms of CPU time.
-const snapshotsApart = 16 * time.Millisecond
+// While clients send requests, the throttle's share is also the part of a node's time for moves, within these bounds.
+// Re-replications get twice the part.
+const leastTime, mostTime = 0.25, 0.5
+
+// olderNodesApartMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
+const olderNodesApartMicros = 16_000
 
 // Limits returns the limits of moves for a node, or nil before the first Look.
 func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
@@ -196,24 +205,28 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	if m.settings == nil {
 		return nil
 	}
-	full, places := float64(m.settings.GetNodeBytesPerSecond()), m.throttle.moves.part
-	rate := full * m.throttle.moves.part
-	rereplication := max(rate, min(rereplicationAmple*m.throttle.rereplications.part, full))
-	if m.need >= needRereplication {
-		rate, places = rate/2, max(places, m.throttle.rereplications.part) // re-replications stay faster than other moves
+	full := float64(m.settings.GetNodeBytesPerSecond())
+	moves, repairs := m.throttle.share, m.throttle.share
+	if m.need > needMove {
+		moves /= 2
 	}
-	var apart time.Duration
+	if m.need == needWrites { // clients wait for this re-replication, so a slower one would only harm them
+		repairs = 1
+	}
+	limits := &kringv1.TransferLimits{
+		BytesPerSecond:       max(uint64(full*moves), 1), // 0 would mean no limit
+		RepairBytesPerSecond: max(uint64(full*repairs), m.settings.GetRepairFloorBytesPerSecond(), 1),
+		Transfers:            m.settings.GetTransfersPerNode(),
+		Repairs:              m.rereplications[id],
+	}
 	if m.throttle.watching {
-		apart = snapshotsApart
-	}
-	return &kringv1.TransferLimits{
-		FetchesApartMicros:   uint32(apart.Microseconds()),
-		BytesPerSecond:       max(uint64(rate), 1), // 0 would mean no limit
-		RepairBytesPerSecond: max(uint64(rereplication), m.settings.GetRepairFloorBytesPerSecond(), 1),
 		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
-		Transfers: max(uint32(float64(m.settings.GetTransfersPerNode())*places), 1),
-		Repairs:   m.rereplications[id],
+		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
+		limits.TimePermille = uint32(1000 * min(max(moves, leastTime), mostTime))
+		limits.RepairTimePermille = uint32(2000 * min(max(repairs, leastTime), mostTime))
+		limits.FetchesApartMicros = olderNodesApartMicros
 	}
+	return limits
 }
 
 // Report adds the moves and the state of the throttle to resp. A move has a reason only if its partition lacks
@@ -222,7 +235,10 @@ func (m *Moves) Report(resp *kringv1.GetRebalanceResponse, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	resp.Transfers, resp.BytesPerSecond = m.list(now), m.bytesPerSecond(now)
-	resp.GuardShare, resp.GuardP99Micros = m.throttle.moves.part, uint64(m.throttle.threshold.Microseconds())
+	resp.GuardShare, resp.GuardP99Micros = m.throttle.share, uint64(m.throttle.threshold.Microseconds())
+	if len(resp.Transfers) > 0 {
+		resp.LimitedBy = m.limitedBy()
+	}
 	resp.Clients = &kringv1.ClientLatency{
 		RequestsPerSecond: m.recent.perSecond, ErrorsPerSecond: m.recent.errors,
 		P50Micros: uint64(m.recent.p50.Microseconds()), P99Micros: uint64(m.recent.p99.Microseconds()),
@@ -302,6 +318,13 @@ const (
 	gatherFor        = 20 * time.Millisecond
 	GatherForClients = 200 * time.Millisecond
 )
+
+// HasClients reports whether moves make way for the requests of clients.
+func (m *Moves) HasClients() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.throttle.watching
+}
 
 // GatherFor returns the interval between decisions about moves.
 func (m *Moves) GatherFor() time.Duration {

@@ -45,6 +45,14 @@ func (m *meter) perSecond(now time.Time) float64 {
 	return rateBetween(m.samples[0], m.newest)
 }
 
+// lately returns the rate of the last one or two seconds.
+func (m *meter) lately(now time.Time) float64 {
+	if m.n == 0 || now.Sub(m.newest.at) > meterStale {
+		return 0
+	}
+	return rateBetween(m.samples[max(m.n-2, 0)], m.newest)
+}
+
 // rateBetween returns 0 if the samples are too close in time.
 func rateBetween(from, to meterSample) float64 {
 	took := to.at.Sub(from.at)

@@ -113,13 +113,15 @@ func TestLimits(t *testing.T) {
 	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.BytesPerSecond)
 	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.RepairBytesPerSecond)
 	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
+	require.Equal(t, []uint32{500, 1000}, []uint32{l.TimePermille, l.RepairTimePermille})
 	require.Equal(t, []uint32{0}, l.Repairs)
 	require.Empty(t, m.Limits(other).Repairs, "partition 1 has three living copies")
 
 	look(viewOf(table, Healthy), 30, 20_000, moving)
 	l = m.Limits(other)
 	require.InDelta(t, state.DefaultNodeBytesPerSecond*throttleFloor, float64(l.BytesPerSecond), 2)
-	require.EqualValues(t, rereplicationAmple*rereplicationBegin, l.RepairBytesPerSecond)
+	require.EqualValues(t, state.DefaultRepairFloorBytesPerSecond, l.RepairBytesPerSecond)
+	require.Equal(t, []uint32{250, 500}, []uint32{l.TimePermille, l.RepairTimePermille}, "the floor")
 	var r kringv1.GetRebalanceResponse
 	m.Report(&r, now)
 	require.InEpsilon(t, throttleFloor, r.GuardShare, 1e-6)
@@ -159,8 +161,7 @@ func TestRereplicationsRespectClients(t *testing.T) {
 	require.EqualValues(t, state.DefaultNodeBytesPerSecond, after(10, 1000).RepairBytesPerSecond)
 
 	l := after(20, 15_000)
-	require.Less(t, l.BytesPerSecond, uint64(200<<10))
-	require.EqualValues(t, rereplicationAmple, l.RepairBytesPerSecond, "a repair tolerates more latency")
+	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.RepairBytesPerSecond, "a repair tolerates more latency")
 	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
 
 	l = after(20, 300_000)
@@ -172,7 +173,7 @@ func TestRereplicationsRespectClients(t *testing.T) {
 
 	view = viewOf(table, Failed, "n2")
 	l = after(5, 300_000)
-	require.EqualValues(t, rereplicationAmple, l.RepairBytesPerSecond, "the clients wait for this repair")
+	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.RepairBytesPerSecond, "the clients wait for this repair")
 	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
 }
 

@@ -34,6 +34,8 @@ type Input struct {
 	// Measured has the sizes of the partitions whose primaries have measured them. Only those can count as small.
 	Measured map[ring.PartitionID]uint64
 	Weights  ring.Weights
+	// HasClients says that clients send requests, so that fewer moves run at once.
+	HasClients bool
 }
 
 // Move is one copy that moves, is re-replicated, or is dropped.
@@ -74,6 +76,7 @@ type Plan struct {
 	answering int  // members that are neither away nor failed
 	zoned     bool // a member has a zone or a machine
 	cramped   bool // with more disk space, the targets may be others
+	movesAll  bool // the target of each partition has a copy that was not in sync
 	targets   []partitionTarget
 	seen      []verdict // the last verdict on each partition
 	doubtful  bool      // the members have changed since the targets were computed
@@ -144,7 +147,7 @@ func (m *Plan) look(in *Input) {
 	}
 	m.judge(in)
 	m.choose(in)
-	if m.idles() && in.Table.Version != m.version {
+	if (m.idles() || m.runsOut()) && in.Table.Version != m.version {
 		m.stale = max(m.stale, outdated)
 	}
 }
@@ -176,6 +179,10 @@ func (m *Plan) idles() bool {
 	return len(m.changes) == 0 && len(m.wishes) == 0 && m.state.UnderWay == 0
 }
 
+// runsOut reports whether the plan moves a copy of every partition, and all these moves have begun. Further moves are then likely, and
+// the next plan keeps the nodes at work while the last ones end. After other plans, it waits: it could cancel a move in progress.
+func (m *Plan) runsOut() bool { return m.movesAll && m.state.Begun+m.state.Waiting+m.state.Held == 0 }
+
 // aim computes the targets.
 func (m *Plan) aim(in *Input) error {
 	t, options := in.Table, m.options(in)
@@ -186,8 +193,10 @@ func (m *Plan) aim(in *Input) error {
 	}
 	m.targets = make([]partitionTarget, len(t.Partitions))
 	m.seen = make([]verdict, len(t.Partitions))
+	m.movesAll = true
 	for i := range m.targets {
 		placed := &target.Placements[i]
+		m.movesAll = m.movesAll && len(placed.Adds(&planning.Partitions[i])) > 0
 		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, later: placed.Later,
 			urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i))}
 	}

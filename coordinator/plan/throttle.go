@@ -19,54 +19,36 @@ const (
 	throttleFloor = 0.005    // the lowest share
 	throttleCreep = 1.1      // factor of a step up, once a share was too high
 
-	// Unless an operator sets it, the limit is throttleTolerance times the usual p99, and at least throttleLeast. A full link or disk
+	// Unless an operator sets it, the threshold is throttleTolerance times the usual p99, and at least throttleLeast. A full link or disk
 	// exceeds that. Sharing the cores with moves usually does not, and slower moves would only prolong it.
 	throttleTolerance = 3
 	throttleLeast     = 20 * time.Millisecond
 
-	// A missing copy is a risk, so re-replications have a share of their own, which falls only above rereplicationTolerance
-	// times the limit. That share is of rereplicationAmple bytes a second, which most links carry beside their clients.
-	// Re-replications get more only when other moves do.
+	// The latency of busy nodes comes from the clients' own load, and often only the moves can end that. So their share stays at
+	// throttleBusyFloor or above, until a p99 of throttleDanger shows that requests may soon fail. With this part of a node's time, moves
+	// take about 2.5 times as long as without load. A threshold that an operator has set holds on busy nodes too.
+	throttleBusyFloor = 0.4
+	throttleDanger    = 500 * time.Millisecond
+
+	// A missing copy is a risk, so the threshold is higher by this factor during re-replications.
 	rereplicationTolerance = 2
-	rereplicationAmple     = 8 << 20
-	rereplicationBegin     = 1.0 / 4  // three senders then exceed a link of 3 MiB/s only briefly
-	rereplicationFloor     = 1.0 / 16 // 512 KiB/s, which is above the lowest rate of other moves
 )
 
-// share is a part of a rate. It is found as TCP finds its window: it doubles at each step until latency exceeds the limit. From
-// then on, a step halves it if latency is too high, and otherwise adds a tenth.
-type share struct {
-	part     float64 // up to 1
-	creeping bool    // it was too high during the present moves
-}
-
-func (s *share) step(slow bool, floor float64) {
-	switch {
-	case slow:
-		s.part, s.creeping = max(s.part/2, floor), true
-	case s.creeping:
-		s.part = min(s.part*throttleCreep, 1)
-	default:
-		s.part = min(s.part*2, 1)
-	}
-}
-
-// throttle derives the shares of re-replications and of other moves from client latency.
+// throttle finds the share of the rate limit that moves may use, as TCP finds its window. The share doubles at each step until client
+// latency exceeds the threshold. From then on, a step halves it if latency is too high, and otherwise adds a tenth.
 //
 // The throttle is pure: look receives all its input. It judges a step by requests that were answered after the step took effect, so
 // it does not react twice to the same cause.
 type throttle struct {
-	moves          share           // of the rate, at least throttleFloor
-	rereplications share           // of rereplicationAmple, at least rereplicationFloor
-	watching       bool            // at the last look, the throttle was on and there were clients
-	throttling     bool            // and there were moves
-	stepped        time.Time       // when the shares were last judged
-	threshold      time.Duration   // latency limit at the last look; 0: off or unknown
-	calm           []time.Duration // the newest usual p99s, oldest first
-	calmSince      time.Time       // begin of the time that the next usual p99 covers
+	share      float64         // from throttleFloor to 1
+	creeping   bool            // it was too high during the present moves
+	watching   bool            // at the last look, the throttle was on and there were clients
+	throttling bool            // and there were moves
+	stepped    time.Time       // when the share was last judged
+	threshold  time.Duration   // latency limit at the last look; 0: off or unknown
+	calm       []time.Duration // the newest usual p99s, oldest first
+	calmSince  time.Time       // begin of the time that the next usual p99 covers
 }
-
-func newThrottle() throttle { return throttle{moves: share{part: 1}, rereplications: share{part: 1}} }
 
 // need says what the moves in progress are for. The highest one counts.
 type need uint8
@@ -83,9 +65,9 @@ type throttleLook struct {
 	settings *kringv1.Guard
 	moving   bool // moves are in progress
 	need     need
+	busy     bool       // a node that works for moves is short of CPU time, and no link limits them
 	recent   clientWait // in the last throttlePatience
 	fresh    clientWait // requests answered since throttle.evidenceFrom
-	harmed   clientWait // the same, judged by the limit of re-replications
 }
 
 // evidenceFrom returns the time since which the reports of latency reflect the current share.
@@ -94,76 +76,67 @@ func (g *throttle) evidenceFrom() time.Time { return g.stepped.Add(throttleSettl
 // look processes one input and takes a step if one is due.
 func (g *throttle) look(l throttleLook) {
 	g.learn(l)
-	g.watching = g.watches(l)
-	switch {
-	case !g.watching:
-		g.throttling, g.threshold, g.moves, g.rereplications = false, 0, share{part: 1}, share{part: 1}
-		return
-	case !l.moving:
-		g.throttling, g.threshold, g.moves, g.rereplications = false, 0, share{part: throttleBegin}, share{part: rereplicationBegin}
-		return
-	case !g.throttling: // moves or client requests have started
-		g.throttling, g.stepped, g.moves, g.rereplications = true, l.now, share{part: throttleBegin}, share{part: rereplicationBegin}
-	}
-	switch l.need {
-	case needMove:
-		g.rereplications = share{part: rereplicationBegin}
-	case needWrites: // clients wait for this re-replication, so a slower one would only harm them
-		g.rereplications = share{part: 1}
-	case needRereplication:
-	}
-	g.threshold = g.allowed(l.settings)
-	if g.threshold == 0 || l.now.Sub(g.stepped) < throttleEvery || l.fresh.requests == 0 {
-		return
-	}
-	g.stepped = l.now
-	g.moves.step(l.fresh.slow(), throttleFloor)
-	if l.need == needRereplication {
-		g.rereplications.step(l.harmed.slow(), rereplicationFloor)
-	}
-}
-
-// watches reports whether the throttle is on and there are enough client requests.
-func (g *throttle) watches(l throttleLook) bool {
 	least := throttleRequests
 	if g.throttling {
 		least /= 2 // avoids switching on and off repeatedly
 	}
-	return !l.settings.GetOff() && l.recent.perSecond >= least
+	g.watching = !l.settings.GetOff() && l.recent.perSecond >= least
+	if !g.watching || !g.throttling || !l.moving {
+		g.throttling, g.stepped, g.threshold, g.share, g.creeping = g.watching && l.moving, l.now, 0, throttleBegin, false
+		if !g.watching {
+			g.share = 1
+		}
+		return
+	}
+	g.threshold = g.allowed(l)
+	if g.threshold == 0 || l.now.Sub(g.stepped) < throttleEvery || l.fresh.requests == 0 {
+		return
+	}
+	g.stepped = l.now
+	slow, floored := l.fresh.slow(), l.busy && l.fresh.p99 < throttleDanger && l.settings.GetP99Micros() == 0
+	switch {
+	case floored && (slow || g.share < throttleBusyFloor):
+		g.share, g.creeping = min(max(g.share/2, throttleBusyFloor), g.share*2), g.creeping || slow
+	case slow:
+		g.share, g.creeping = max(g.share/2, throttleFloor), true
+	case g.creeping:
+		g.share = min(g.share*throttleCreep, 1)
+	default:
+		g.share = min(g.share*2, 1)
+	}
 }
 
 // learn records the usual p99 while moves cannot be the cause of latency: there are none, or they have the lowest share. If
 // this leader knows no usual p99 yet, the first share must do.
+//
+// Latency that stays high at the lowest share comes from the clients' own load, and only the moves can end it. So it replaces all
+// earlier figures, and the share starts again.
 func (g *throttle) learn(l throttleLook) {
-	lowest := g.moves.part == throttleFloor && (l.need == needMove || g.rereplications.part == rereplicationFloor)
-	innocent := !l.moving || g.throttling && (lowest || len(g.calm) == 0)
+	lowest := g.throttling && g.share == throttleFloor
+	innocent := !l.moving || lowest || g.throttling && len(g.calm) == 0
 	if !innocent || l.recent.perSecond < throttleRequests/2 || g.calmSince.IsZero() {
 		g.calmSince = l.now
 	}
 	if l.now.Sub(g.calmSince) < throttlePatience {
 		return
 	}
+	if lowest && l.settings.GetP99Micros() == 0 {
+		g.calm, g.creeping = nil, false
+	}
 	g.calm, g.calmSince = append(g.calm, l.recent.p99), l.now
 	g.calm = g.calm[max(len(g.calm)-throttleCalms, 0):]
 }
 
-// allowed returns the p99 above which moves slow down; 0: unknown yet. It uses the median of the usual p99s, because a
-// failure often comes just before a re-replication.
-func (g *throttle) allowed(s *kringv1.Guard) time.Duration {
-	if s.GetP99Micros() > 0 {
-		return time.Duration(s.GetP99Micros()) * time.Microsecond
+// allowed returns the p99 above which moves slow down; 0: unknown yet. The usual p99 is the median of the recorded ones, because a
+// failure often comes just before a re-replication. If the last three are higher, the load has risen, and the lowest of them counts.
+func (g *throttle) allowed(l throttleLook) time.Duration {
+	threshold := time.Duration(l.settings.GetP99Micros()) * time.Microsecond
+	if n := len(g.calm); threshold == 0 && n > 0 {
+		usual := max(slices.Sorted(slices.Values(g.calm))[n/2], slices.Min(g.calm[max(n-3, 0):]))
+		threshold = max(throttleTolerance*usual, throttleLeast)
 	}
-	if len(g.calm) == 0 {
-		return 0
+	if l.need > needMove {
+		threshold *= rereplicationTolerance
 	}
-	return max(throttleTolerance*median(g.calm), throttleLeast)
-}
-
-// median returns 0 for an empty list.
-func median(of []time.Duration) time.Duration {
-	if len(of) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(of))
-	return sorted[len(sorted)/2]
+	return threshold
 }

@@ -37,7 +37,7 @@ func newPlant(requests float64, p99 func(float64) float64) *plant {
 // run advances the time and returns the share at each heartbeat.
 func (p *plant) run(d time.Duration) (shares []float64) {
 	const beat = 200 * time.Millisecond
-	told := p.throttle.moves.part // nodes receive it with their next heartbeat
+	told := p.throttle.share // nodes receive it with their next heartbeat
 	for i := 0; i < int(d/beat); i++ {
 		p.now = p.now.Add(beat)
 		moved := 0.0
@@ -45,9 +45,9 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			moved = told
 		}
 		p.window.add(p.latencies(p.p99(moved), beat), p.now)
-		told = p.throttle.moves.part
+		told = p.throttle.share
 		if i%3 != 0 { // the leader looks at every third heartbeat
-			shares = append(shares, p.throttle.moves.part)
+			shares = append(shares, p.throttle.share)
 			continue
 		}
 		p.throttle.look(throttleLook{
@@ -55,7 +55,7 @@ func (p *plant) run(d time.Duration) (shares []float64) {
 			recent: p.window.waited(time.Time{}, p.now, 0),
 			fresh:  p.window.waited(p.throttle.evidenceFrom(), p.now, p.throttle.threshold),
 		})
-		shares = append(shares, p.throttle.moves.part)
+		shares = append(shares, p.throttle.share)
 	}
 	return shares
 }
@@ -96,7 +96,7 @@ func TestThrottleConverges(t *testing.T) {
 		at := fmt.Sprintf("calm %.1f ms, right %.2f, power %.1f, %.0f requests/s", calm, right, power, requests)
 		p := newPlant(requests, func(moved float64) float64 { return calm * (1 + (throttleTolerance-1)*math.Pow(moved/right, power)) })
 		p.run(time.Minute)
-		require.InEpsilon(t, calm*1000, median(p.throttle.calm).Microseconds(), 0.25, at)
+		require.InEpsilon(t, calm*1000, slices.Sorted(slices.Values(p.throttle.calm))[len(p.throttle.calm)/2].Microseconds(), 0.25, at)
 		p.moving = true
 		begun := p.run(time.Minute)
 		require.Less(t, begun[3], 2*throttleBegin, "moves begin slowly: %s", at)
@@ -109,7 +109,7 @@ func TestThrottleConverges(t *testing.T) {
 		require.Greater(t, settled[len(settled)*5/100], right/4, "hardly ever far below: %s", at)
 		p.moving = false
 		p.run(throttlePatience)
-		require.InDelta(t, throttleBegin, p.throttle.moves.part, 1e-9, "the next begin slowly, too: %s", at)
+		require.InDelta(t, throttleBegin, p.throttle.share, 1e-9, "the next begin slowly, too: %s", at)
 	}
 }
 
@@ -119,16 +119,16 @@ func TestThrottleFloorAndSettings(t *testing.T) {
 	p.moving = true
 	p.run(10 * time.Second)
 	require.InDelta(t, 30, float64(p.throttle.threshold.Microseconds())/1000, 8)
-	require.InDelta(t, throttleFloor, p.throttle.moves.part, 1e-9, "never below the floor")
+	require.InDelta(t, throttleFloor, p.throttle.share, 1e-9, "never below the floor")
 
 	p.settings = &kringv1.Guard{P99Micros: 400_000}
 	p.run(2 * time.Minute)
 	require.Equal(t, 400*time.Millisecond, p.throttle.threshold)
-	require.InDelta(t, 0.02, p.throttle.moves.part, 0.01)
+	require.InDelta(t, 0.02, p.throttle.share, 0.01)
 
 	p.settings = &kringv1.Guard{Off: true}
 	p.run(time.Second)
-	require.InDelta(t, 1, p.throttle.moves.part, 1e-9)
+	require.InDelta(t, 1, p.throttle.share, 1e-9)
 	require.Zero(t, p.throttle.threshold)
 }
 
@@ -137,7 +137,7 @@ func TestThrottleLetsGoWithoutClients(t *testing.T) {
 	p := newPlant(5, func(float64) float64 { return 1000 })
 	p.moving = true
 	p.run(10 * time.Second)
-	require.InDelta(t, 1, p.throttle.moves.part, 1e-9)
+	require.InDelta(t, 1, p.throttle.share, 1e-9)
 	p.requests = 30
 	p.run(10 * time.Second)
 	require.True(t, p.throttle.throttling)
@@ -159,7 +159,7 @@ func TestThrottleOfANewLeader(t *testing.T) {
 	}
 	p.run(90 * time.Second)
 	require.InDelta(t, 49, float64(p.throttle.threshold.Microseconds())/1000, 10)
-	require.Greater(t, p.throttle.moves.part, 2*throttleBegin)
+	require.Greater(t, p.throttle.share, 2*throttleBegin)
 }
 
 // If something else causes the latency, moves do not stay slow permanently.
@@ -170,11 +170,10 @@ func TestThrottleRenewsWhatIsUsual(t *testing.T) {
 	p.moving = true
 	p.run(time.Minute)
 	calm = 40 // the load rises for another reason
-	p.run(20 * time.Second)
-	require.InDelta(t, throttleFloor, p.throttle.moves.part, 1e-9)
-	p.run(2 * time.Minute)
+	require.InDelta(t, throttleFloor, slices.Min(p.run(20*time.Second)), 1e-9)
+	p.run(5 * time.Second)
 	require.InDelta(t, 40*throttleTolerance, float64(p.throttle.threshold.Microseconds())/1000, 15)
-	require.Greater(t, p.throttle.moves.part, 0.1)
+	require.Greater(t, p.throttle.share, 0.1)
 }
 
 // A failure just before a re-replication does not count as the baseline.

@@ -35,6 +35,7 @@ type world struct {
 	looks     int
 	names     int
 	zones     []string
+	capacity  *capacity // nil: nodes have all the time they need, and a joiner catches up after a random delay
 
 	// tamper changes the planner's input, and ruin its output, to test that the checks find broken rules.
 	tamper func(in *Input)
@@ -114,6 +115,9 @@ func (w *world) input() *Input {
 		preferred = nil
 	}
 	in := &Input{Table: w.table, View: w.view, Out: w.out, Preferred: preferred, Rebalance: w.rebalance, Held: w.held}
+	if w.capacity != nil {
+		w.capacity.addTo(in)
+	}
 	if w.tamper != nil {
 		w.tamper(in)
 	}
@@ -139,12 +143,18 @@ func (w *world) lookAround() (idle bool) {
 		w.ruin(m)
 	}
 	for _, c := range m.changes {
-		w.check(c)
+		if w.capacity == nil { // the check knows no batches of small copies
+			w.check(c)
+		}
 		w.decide(c)
 	}
 	w.handovers.RemoveFinished(w.table, w.now())
 	w.handovers.Ask(w.table, m.wishes, m.state.Ill == 0, w.now())
 	w.handOver()
+	if w.capacity != nil {
+		w.capacity.run()
+		return w.table == before && len(w.capacity.transfers) == 0 && len(w.handovers.asked) == 0
+	}
 	w.catchUp()
 	return w.table == before && len(w.catching) == 0 && len(w.handovers.asked) == 0
 }

@@ -122,7 +122,7 @@ func (x PartitionProblem_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PartitionProblem_Kind.Descriptor instead.
 func (PartitionProblem_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23, 0}
 }
 
 type RegisterRequest struct {
@@ -281,6 +281,7 @@ type HeartbeatRequest struct {
 	Latency               *LatencyCounts `protobuf:"bytes,21,opt,name=latency,proto3" json:"latency,omitempty"`
 	TransferBytesSent     uint64         `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, and for backups and restores, since the node's start
 	TransferBytesReceived uint64         `protobuf:"varint,23,opt,name=transfer_bytes_received,json=transferBytesReceived,proto3" json:"transfer_bytes_received,omitempty"` // nodes: likewise, where they join
+	MoveTimes             *MoveTimes     `protobuf:"bytes,24,opt,name=move_times,json=moveTimes,proto3" json:"move_times,omitempty"`                                        // nodes
 	NewestLevel           uint32         `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                                 // as in RegisterRequest
 	// Nodes: the time by which keys expire on this node, see Clocks. 0: no coordinator has sent this node the time since
 	// its start.
@@ -453,6 +454,13 @@ func (x *HeartbeatRequest) GetTransferBytesReceived() uint64 {
 		return x.TransferBytesReceived
 	}
 	return 0
+}
+
+func (x *HeartbeatRequest) GetMoveTimes() *MoveTimes {
+	if x != nil {
+		return x.MoveTimes
+	}
+	return nil
 }
 
 func (x *HeartbeatRequest) GetNewestLevel() uint32 {
@@ -1148,11 +1156,14 @@ type TransferLimits struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
 	BytesPerSecond       uint64                 `protobuf:"varint,1,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`                     // for balance and drains; 0: no limit
 	RepairBytesPerSecond uint64                 `protobuf:"varint,2,opt,name=repair_bytes_per_second,json=repairBytesPerSecond,proto3" json:"repair_bytes_per_second,omitempty"` // for partitions that lack copies; 0: no limit
-	Transfers            uint32                 `protobuf:"varint,3,opt,name=transfers,proto3" json:"transfers,omitempty"`                                                       // snapshots sent at once; 0: the node's own default
+	Transfers            uint32                 `protobuf:"varint,3,opt,name=transfers,proto3" json:"transfers,omitempty"`                                                       // snapshots received at once; 0: the node's own default. Older nodes send no more at once.
 	Repairs              []uint32               `protobuf:"varint,4,rep,packed,name=repairs,proto3" json:"repairs,omitempty"`                                                    // partitions of this node that count as repair; sorted
-	FetchesApartMicros   uint32                 `protobuf:"varint,90,opt,name=fetches_apart_micros,json=fetchesApartMicros,proto3" json:"fetches_apart_micros,omitempty"`        // least time between the starts of two snapshots that this node receives
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	TimePermille         uint32                 `protobuf:"varint,5,opt,name=time_permille,json=timePermille,proto3" json:"time_permille,omitempty"`                             // part of the node's time for snapshots, for balance and drains; 0: no limit
+	RepairTimePermille   uint32                 `protobuf:"varint,6,opt,name=repair_time_permille,json=repairTimePermille,proto3" json:"repair_time_permille,omitempty"`         // the same for partitions that lack copies
+	// Above 0: clients send requests. Older nodes then give snapshots a quarter of their time, and start them at least this far apart.
+	FetchesApartMicros uint32 `protobuf:"varint,90,opt,name=fetches_apart_micros,json=fetchesApartMicros,proto3" json:"fetches_apart_micros,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *TransferLimits) Reset() {
@@ -1213,9 +1224,92 @@ func (x *TransferLimits) GetRepairs() []uint32 {
 	return nil
 }
 
+func (x *TransferLimits) GetTimePermille() uint32 {
+	if x != nil {
+		return x.TimePermille
+	}
+	return 0
+}
+
+func (x *TransferLimits) GetRepairTimePermille() uint32 {
+	if x != nil {
+		return x.RepairTimePermille
+	}
+	return 0
+}
+
 func (x *TransferLimits) GetFetchesApartMicros() uint32 {
 	if x != nil {
 		return x.FetchesApartMicros
+	}
+	return 0
+}
+
+// MoveTimes says how a node's moves have spent their time since its start. The times of concurrent moves add up.
+type MoveTimes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RateMicros    uint64                 `protobuf:"varint,1,opt,name=rate_micros,json=rateMicros,proto3" json:"rate_micros,omitempty"`          // waiting for the limit of bytes a second
+	YieldMicros   uint64                 `protobuf:"varint,2,opt,name=yield_micros,json=yieldMicros,proto3" json:"yield_micros,omitempty"`       // pausing for requests
+	WorkMicros    uint64                 `protobuf:"varint,3,opt,name=work_micros,json=workMicros,proto3" json:"work_micros,omitempty"`          // reading and storing snapshots
+	ReceiveMicros uint64                 `protobuf:"varint,4,opt,name=receive_micros,json=receiveMicros,proto3" json:"receive_micros,omitempty"` // waiting for the chunks of snapshots
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveTimes) Reset() {
+	*x = MoveTimes{}
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveTimes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveTimes) ProtoMessage() {}
+
+func (x *MoveTimes) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveTimes.ProtoReflect.Descriptor instead.
+func (*MoveTimes) Descriptor() ([]byte, []int) {
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *MoveTimes) GetRateMicros() uint64 {
+	if x != nil {
+		return x.RateMicros
+	}
+	return 0
+}
+
+func (x *MoveTimes) GetYieldMicros() uint64 {
+	if x != nil {
+		return x.YieldMicros
+	}
+	return 0
+}
+
+func (x *MoveTimes) GetWorkMicros() uint64 {
+	if x != nil {
+		return x.WorkMicros
+	}
+	return 0
+}
+
+func (x *MoveTimes) GetReceiveMicros() uint64 {
+	if x != nil {
+		return x.ReceiveMicros
 	}
 	return 0
 }
@@ -1233,7 +1327,7 @@ type Handover struct {
 
 func (x *Handover) Reset() {
 	*x = Handover{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1339,7 @@ func (x *Handover) String() string {
 func (*Handover) ProtoMessage() {}
 
 func (x *Handover) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[10]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1352,7 @@ func (x *Handover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Handover.ProtoReflect.Descriptor instead.
 func (*Handover) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Handover) GetPartition() uint32 {
@@ -1295,7 +1389,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1401,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[11]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1414,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LocateRequest) GetTarget() isLocateRequest_Target {
@@ -1376,7 +1470,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1388,7 +1482,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[12]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1401,7 +1495,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LocateResponse) GetPartition() *Partition {
@@ -1442,7 +1536,7 @@ type WatchRingRequest struct {
 
 func (x *WatchRingRequest) Reset() {
 	*x = WatchRingRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1548,7 @@ func (x *WatchRingRequest) String() string {
 func (*WatchRingRequest) ProtoMessage() {}
 
 func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[13]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1561,7 @@ func (x *WatchRingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRingRequest.ProtoReflect.Descriptor instead.
 func (*WatchRingRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WatchRingRequest) GetFromVersion() uint64 {
@@ -1492,7 +1586,7 @@ type GetClusterRequest struct {
 
 func (x *GetClusterRequest) Reset() {
 	*x = GetClusterRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1598,7 @@ func (x *GetClusterRequest) String() string {
 func (*GetClusterRequest) ProtoMessage() {}
 
 func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[14]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1611,7 @@ func (x *GetClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterRequest.ProtoReflect.Descriptor instead.
 func (*GetClusterRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
 }
 
 type GetClusterResponse struct {
@@ -1548,7 +1642,7 @@ type GetClusterResponse struct {
 
 func (x *GetClusterResponse) Reset() {
 	*x = GetClusterResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1560,7 +1654,7 @@ func (x *GetClusterResponse) String() string {
 func (*GetClusterResponse) ProtoMessage() {}
 
 func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[15]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1573,7 +1667,7 @@ func (x *GetClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetClusterResponse) GetSettings() *Settings {
@@ -1728,7 +1822,7 @@ type Level struct {
 
 func (x *Level) Reset() {
 	*x = Level{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1834,7 @@ func (x *Level) String() string {
 func (*Level) ProtoMessage() {}
 
 func (x *Level) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[16]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1847,7 @@ func (x *Level) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Level.ProtoReflect.Descriptor instead.
 func (*Level) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Level) GetNow() uint32 {
@@ -1787,7 +1881,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1893,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[17]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1906,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaiseLevelRequest) GetClusterId() string {
@@ -1838,7 +1932,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +1944,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[18]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +1957,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RaiseLevelResponse) GetLevel() *Level {
@@ -1888,7 +1982,7 @@ type CoordinatorInfo struct {
 
 func (x *CoordinatorInfo) Reset() {
 	*x = CoordinatorInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1900,7 +1994,7 @@ func (x *CoordinatorInfo) String() string {
 func (*CoordinatorInfo) ProtoMessage() {}
 
 func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[19]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1913,7 +2007,7 @@ func (x *CoordinatorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoordinatorInfo.ProtoReflect.Descriptor instead.
 func (*CoordinatorInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *CoordinatorInfo) GetId() string {
@@ -1988,7 +2082,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2000,7 +2094,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[20]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2013,7 +2107,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NodeInfo) GetMember() *Member {
@@ -2135,7 +2229,7 @@ type GatewayInfo struct {
 
 func (x *GatewayInfo) Reset() {
 	*x = GatewayInfo{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2147,7 +2241,7 @@ func (x *GatewayInfo) String() string {
 func (*GatewayInfo) ProtoMessage() {}
 
 func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[21]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2160,7 +2254,7 @@ func (x *GatewayInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GatewayInfo.ProtoReflect.Descriptor instead.
 func (*GatewayInfo) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GatewayInfo) GetId() string {
@@ -2216,7 +2310,7 @@ type PartitionProblem struct {
 
 func (x *PartitionProblem) Reset() {
 	*x = PartitionProblem{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2228,7 +2322,7 @@ func (x *PartitionProblem) String() string {
 func (*PartitionProblem) ProtoMessage() {}
 
 func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[22]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2241,7 +2335,7 @@ func (x *PartitionProblem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionProblem.ProtoReflect.Descriptor instead.
 func (*PartitionProblem) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PartitionProblem) GetPartition() uint32 {
@@ -2278,7 +2372,7 @@ type ChangePartitionRequest struct {
 
 func (x *ChangePartitionRequest) Reset() {
 	*x = ChangePartitionRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2384,7 @@ func (x *ChangePartitionRequest) String() string {
 func (*ChangePartitionRequest) ProtoMessage() {}
 
 func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[23]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2397,7 @@ func (x *ChangePartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangePartitionRequest) GetClusterId() string {
@@ -2351,7 +2445,7 @@ type ChangePartitionResponse struct {
 
 func (x *ChangePartitionResponse) Reset() {
 	*x = ChangePartitionResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2363,7 +2457,7 @@ func (x *ChangePartitionResponse) String() string {
 func (*ChangePartitionResponse) ProtoMessage() {}
 
 func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[24]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2376,7 +2470,7 @@ func (x *ChangePartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{24}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangePartitionResponse) GetDecided() *Partition {
@@ -2404,7 +2498,7 @@ type ChangePartitionsRequest struct {
 
 func (x *ChangePartitionsRequest) Reset() {
 	*x = ChangePartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +2510,7 @@ func (x *ChangePartitionsRequest) String() string {
 func (*ChangePartitionsRequest) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[25]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +2523,7 @@ func (x *ChangePartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangePartitionsRequest) GetClusterId() string {
@@ -2463,7 +2557,7 @@ type ChangePartitionsResponse struct {
 
 func (x *ChangePartitionsResponse) Reset() {
 	*x = ChangePartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2569,7 @@ func (x *ChangePartitionsResponse) String() string {
 func (*ChangePartitionsResponse) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[26]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2582,7 @@ func (x *ChangePartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ChangePartitionsResponse) GetResults() []*ChangePartitionsResponse_Result {
@@ -2515,7 +2609,7 @@ type RecoverPartitionsRequest struct {
 
 func (x *RecoverPartitionsRequest) Reset() {
 	*x = RecoverPartitionsRequest{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2527,7 +2621,7 @@ func (x *RecoverPartitionsRequest) String() string {
 func (*RecoverPartitionsRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[27]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2540,7 +2634,7 @@ func (x *RecoverPartitionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecoverPartitionsRequest) GetClusterId() string {
@@ -2567,7 +2661,7 @@ type RecoverPartitionsResponse struct {
 
 func (x *RecoverPartitionsResponse) Reset() {
 	*x = RecoverPartitionsResponse{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2579,7 +2673,7 @@ func (x *RecoverPartitionsResponse) String() string {
 func (*RecoverPartitionsResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[28]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2592,7 +2686,7 @@ func (x *RecoverPartitionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{28}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RecoverPartitionsResponse) GetResults() []*RecoverPartitionsResponse_Result {
@@ -2619,7 +2713,7 @@ type GetClusterResponse_MemberIdentity struct {
 
 func (x *GetClusterResponse_MemberIdentity) Reset() {
 	*x = GetClusterResponse_MemberIdentity{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2631,7 +2725,7 @@ func (x *GetClusterResponse_MemberIdentity) String() string {
 func (*GetClusterResponse_MemberIdentity) ProtoMessage() {}
 
 func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[30]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2644,7 +2738,7 @@ func (x *GetClusterResponse_MemberIdentity) ProtoReflect() protoreflect.Message 
 
 // Deprecated: Use GetClusterResponse_MemberIdentity.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_MemberIdentity) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16, 0}
 }
 
 func (x *GetClusterResponse_MemberIdentity) GetMember() string {
@@ -2673,7 +2767,7 @@ type GetClusterResponse_Clash struct {
 
 func (x *GetClusterResponse_Clash) Reset() {
 	*x = GetClusterResponse_Clash{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2685,7 +2779,7 @@ func (x *GetClusterResponse_Clash) String() string {
 func (*GetClusterResponse_Clash) ProtoMessage() {}
 
 func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[31]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2698,7 +2792,7 @@ func (x *GetClusterResponse_Clash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetClusterResponse_Clash.ProtoReflect.Descriptor instead.
 func (*GetClusterResponse_Clash) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{15, 1}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{16, 1}
 }
 
 func (x *GetClusterResponse_Clash) GetMember() string {
@@ -2733,7 +2827,7 @@ type ChangePartitionsRequest_Change struct {
 
 func (x *ChangePartitionsRequest_Change) Reset() {
 	*x = ChangePartitionsRequest_Change{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2839,7 @@ func (x *ChangePartitionsRequest_Change) String() string {
 func (*ChangePartitionsRequest_Change) ProtoMessage() {}
 
 func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[32]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2852,7 @@ func (x *ChangePartitionsRequest_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsRequest_Change.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsRequest_Change) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{25, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
 }
 
 func (x *ChangePartitionsRequest_Change) GetExpectedEpoch() uint64 {
@@ -2793,7 +2887,7 @@ type ChangePartitionsResponse_Result struct {
 
 func (x *ChangePartitionsResponse_Result) Reset() {
 	*x = ChangePartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2805,7 +2899,7 @@ func (x *ChangePartitionsResponse_Result) String() string {
 func (*ChangePartitionsResponse_Result) ProtoMessage() {}
 
 func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[33]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2818,7 +2912,7 @@ func (x *ChangePartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*ChangePartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{26, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27, 0}
 }
 
 func (x *ChangePartitionsResponse_Result) GetDecided() *Partition {
@@ -2854,7 +2948,7 @@ type RecoverPartitionsRequest_Item struct {
 
 func (x *RecoverPartitionsRequest_Item) Reset() {
 	*x = RecoverPartitionsRequest_Item{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[34]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +2960,7 @@ func (x *RecoverPartitionsRequest_Item) String() string {
 func (*RecoverPartitionsRequest_Item) ProtoMessage() {}
 
 func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[34]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +2973,7 @@ func (x *RecoverPartitionsRequest_Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsRequest_Item.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsRequest_Item) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{27, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{28, 0}
 }
 
 func (x *RecoverPartitionsRequest_Item) GetPartition() uint32 {
@@ -2921,7 +3015,7 @@ type RecoverPartitionsResponse_Result struct {
 
 func (x *RecoverPartitionsResponse_Result) Reset() {
 	*x = RecoverPartitionsResponse_Result{}
-	mi := &file_kring_v1_coordinator_proto_msgTypes[35]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2933,7 +3027,7 @@ func (x *RecoverPartitionsResponse_Result) String() string {
 func (*RecoverPartitionsResponse_Result) ProtoMessage() {}
 
 func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_coordinator_proto_msgTypes[35]
+	mi := &file_kring_v1_coordinator_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2946,7 +3040,7 @@ func (x *RecoverPartitionsResponse_Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionsResponse_Result.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionsResponse_Result) Descriptor() ([]byte, []int) {
-	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{28, 0}
+	return file_kring_v1_coordinator_proto_rawDescGZIP(), []int{29, 0}
 }
 
 func (x *RecoverPartitionsResponse_Result) GetDecided() *Partition {
@@ -2985,7 +3079,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xac\t\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xe0\t\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -3008,7 +3102,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\ttransfers\x18\x14 \x03(\v2\x1a.kring.v1.TransferProgressR\ttransfers\x121\n" +
 	"\alatency\x18\x15 \x01(\v2\x17.kring.v1.LatencyCountsR\alatency\x12.\n" +
 	"\x13transfer_bytes_sent\x18\x16 \x01(\x04R\x11transferBytesSent\x126\n" +
-	"\x17transfer_bytes_received\x18\x17 \x01(\x04R\x15transferBytesReceived\x12!\n" +
+	"\x17transfer_bytes_received\x18\x17 \x01(\x04R\x15transferBytesReceived\x122\n" +
+	"\n" +
+	"move_times\x18\x18 \x01(\v2\x13.kring.v1.MoveTimesR\tmoveTimes\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12&\n" +
 	"\x0fkept_unix_nanos\x18( \x01(\x03R\rkeptUnixNanos\x12*\n" +
 	"\x11wants_empty_store\x18) \x01(\bR\x0fwantsEmptyStore\x12%\n" +
@@ -3087,13 +3183,22 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\awall_to\x18\x02 \x01(\x03R\x06wallTo\x12\x1b\n" +
 	"\tkept_from\x18\x03 \x01(\x03R\bkeptFrom\x12\x17\n" +
 	"\akept_to\x18\x04 \x01(\x03R\x06keptTo\x12\x14\n" +
-	"\x05early\x18\x05 \x01(\bR\x05early\"\xdb\x01\n" +
+	"\x05early\x18\x05 \x01(\bR\x05early\"\xb2\x02\n" +
 	"\x0eTransferLimits\x12(\n" +
 	"\x10bytes_per_second\x18\x01 \x01(\x04R\x0ebytesPerSecond\x125\n" +
 	"\x17repair_bytes_per_second\x18\x02 \x01(\x04R\x14repairBytesPerSecond\x12\x1c\n" +
 	"\ttransfers\x18\x03 \x01(\rR\ttransfers\x12\x18\n" +
-	"\arepairs\x18\x04 \x03(\rR\arepairs\x120\n" +
-	"\x14fetches_apart_micros\x18Z \x01(\rR\x12fetchesApartMicros\"a\n" +
+	"\arepairs\x18\x04 \x03(\rR\arepairs\x12#\n" +
+	"\rtime_permille\x18\x05 \x01(\rR\ftimePermille\x120\n" +
+	"\x14repair_time_permille\x18\x06 \x01(\rR\x12repairTimePermille\x120\n" +
+	"\x14fetches_apart_micros\x18Z \x01(\rR\x12fetchesApartMicros\"\x97\x01\n" +
+	"\tMoveTimes\x12\x1f\n" +
+	"\vrate_micros\x18\x01 \x01(\x04R\n" +
+	"rateMicros\x12!\n" +
+	"\fyield_micros\x18\x02 \x01(\x04R\vyieldMicros\x12\x1f\n" +
+	"\vwork_micros\x18\x03 \x01(\x04R\n" +
+	"workMicros\x12%\n" +
+	"\x0ereceive_micros\x18\x04 \x01(\x04R\rreceiveMicros\"a\n" +
 	"\bHandover\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12!\n" +
@@ -3272,7 +3377,7 @@ func file_kring_v1_coordinator_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_coordinator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_kring_v1_coordinator_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_kring_v1_coordinator_proto_goTypes = []any{
 	(HeartbeatRole)(0),                        // 0: kring.v1.HeartbeatRole
 	(PartitionProblem_Kind)(0),                // 1: kring.v1.PartitionProblem.Kind
@@ -3286,129 +3391,131 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*HeartbeatResponse)(nil),                 // 9: kring.v1.HeartbeatResponse
 	(*Clocks)(nil),                            // 10: kring.v1.Clocks
 	(*TransferLimits)(nil),                    // 11: kring.v1.TransferLimits
-	(*Handover)(nil),                          // 12: kring.v1.Handover
-	(*LocateRequest)(nil),                     // 13: kring.v1.LocateRequest
-	(*LocateResponse)(nil),                    // 14: kring.v1.LocateResponse
-	(*WatchRingRequest)(nil),                  // 15: kring.v1.WatchRingRequest
-	(*GetClusterRequest)(nil),                 // 16: kring.v1.GetClusterRequest
-	(*GetClusterResponse)(nil),                // 17: kring.v1.GetClusterResponse
-	(*Level)(nil),                             // 18: kring.v1.Level
-	(*RaiseLevelRequest)(nil),                 // 19: kring.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),                // 20: kring.v1.RaiseLevelResponse
-	(*CoordinatorInfo)(nil),                   // 21: kring.v1.CoordinatorInfo
-	(*NodeInfo)(nil),                          // 22: kring.v1.NodeInfo
-	(*GatewayInfo)(nil),                       // 23: kring.v1.GatewayInfo
-	(*PartitionProblem)(nil),                  // 24: kring.v1.PartitionProblem
-	(*ChangePartitionRequest)(nil),            // 25: kring.v1.ChangePartitionRequest
-	(*ChangePartitionResponse)(nil),           // 26: kring.v1.ChangePartitionResponse
-	(*ChangePartitionsRequest)(nil),           // 27: kring.v1.ChangePartitionsRequest
-	(*ChangePartitionsResponse)(nil),          // 28: kring.v1.ChangePartitionsResponse
-	(*RecoverPartitionsRequest)(nil),          // 29: kring.v1.RecoverPartitionsRequest
-	(*RecoverPartitionsResponse)(nil),         // 30: kring.v1.RecoverPartitionsResponse
-	nil,                                       // 31: kring.v1.NearReads.OutcomesEntry
-	(*GetClusterResponse_MemberIdentity)(nil), // 32: kring.v1.GetClusterResponse.MemberIdentity
-	(*GetClusterResponse_Clash)(nil),          // 33: kring.v1.GetClusterResponse.Clash
-	(*ChangePartitionsRequest_Change)(nil),    // 34: kring.v1.ChangePartitionsRequest.Change
-	(*ChangePartitionsResponse_Result)(nil),   // 35: kring.v1.ChangePartitionsResponse.Result
-	(*RecoverPartitionsRequest_Item)(nil),     // 36: kring.v1.RecoverPartitionsRequest.Item
-	(*RecoverPartitionsResponse_Result)(nil),  // 37: kring.v1.RecoverPartitionsResponse.Result
-	(*Member)(nil),                            // 38: kring.v1.Member
-	(*TransferProgress)(nil),                  // 39: kring.v1.TransferProgress
-	(*LatencyCounts)(nil),                     // 40: kring.v1.LatencyCounts
-	(*Concern)(nil),                           // 41: kring.v1.Concern
-	(*Stall)(nil),                             // 42: kring.v1.Stall
-	(*Delays)(nil),                            // 43: kring.v1.Delays
-	(*HeavyKey)(nil),                          // 44: kring.v1.HeavyKey
-	(*AccessList)(nil),                        // 45: kring.v1.AccessList
-	(*Replica)(nil),                           // 46: kring.v1.Replica
-	(*Partition)(nil),                         // 47: kring.v1.Partition
-	(*Settings)(nil),                          // 48: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 49: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 50: kring.v1.Wait
-	(*Sidelining)(nil),                        // 51: kring.v1.Sidelining
-	(*Balance)(nil),                           // 52: kring.v1.Balance
-	(*StandbyNote)(nil),                       // 53: kring.v1.StandbyNote
-	(ErrorCode)(0),                            // 54: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 55: kring.v1.WatchRingResponse
+	(*MoveTimes)(nil),                         // 12: kring.v1.MoveTimes
+	(*Handover)(nil),                          // 13: kring.v1.Handover
+	(*LocateRequest)(nil),                     // 14: kring.v1.LocateRequest
+	(*LocateResponse)(nil),                    // 15: kring.v1.LocateResponse
+	(*WatchRingRequest)(nil),                  // 16: kring.v1.WatchRingRequest
+	(*GetClusterRequest)(nil),                 // 17: kring.v1.GetClusterRequest
+	(*GetClusterResponse)(nil),                // 18: kring.v1.GetClusterResponse
+	(*Level)(nil),                             // 19: kring.v1.Level
+	(*RaiseLevelRequest)(nil),                 // 20: kring.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),                // 21: kring.v1.RaiseLevelResponse
+	(*CoordinatorInfo)(nil),                   // 22: kring.v1.CoordinatorInfo
+	(*NodeInfo)(nil),                          // 23: kring.v1.NodeInfo
+	(*GatewayInfo)(nil),                       // 24: kring.v1.GatewayInfo
+	(*PartitionProblem)(nil),                  // 25: kring.v1.PartitionProblem
+	(*ChangePartitionRequest)(nil),            // 26: kring.v1.ChangePartitionRequest
+	(*ChangePartitionResponse)(nil),           // 27: kring.v1.ChangePartitionResponse
+	(*ChangePartitionsRequest)(nil),           // 28: kring.v1.ChangePartitionsRequest
+	(*ChangePartitionsResponse)(nil),          // 29: kring.v1.ChangePartitionsResponse
+	(*RecoverPartitionsRequest)(nil),          // 30: kring.v1.RecoverPartitionsRequest
+	(*RecoverPartitionsResponse)(nil),         // 31: kring.v1.RecoverPartitionsResponse
+	nil,                                       // 32: kring.v1.NearReads.OutcomesEntry
+	(*GetClusterResponse_MemberIdentity)(nil), // 33: kring.v1.GetClusterResponse.MemberIdentity
+	(*GetClusterResponse_Clash)(nil),          // 34: kring.v1.GetClusterResponse.Clash
+	(*ChangePartitionsRequest_Change)(nil),    // 35: kring.v1.ChangePartitionsRequest.Change
+	(*ChangePartitionsResponse_Result)(nil),   // 36: kring.v1.ChangePartitionsResponse.Result
+	(*RecoverPartitionsRequest_Item)(nil),     // 37: kring.v1.RecoverPartitionsRequest.Item
+	(*RecoverPartitionsResponse_Result)(nil),  // 38: kring.v1.RecoverPartitionsResponse.Result
+	(*Member)(nil),                            // 39: kring.v1.Member
+	(*TransferProgress)(nil),                  // 40: kring.v1.TransferProgress
+	(*LatencyCounts)(nil),                     // 41: kring.v1.LatencyCounts
+	(*Concern)(nil),                           // 42: kring.v1.Concern
+	(*Stall)(nil),                             // 43: kring.v1.Stall
+	(*Delays)(nil),                            // 44: kring.v1.Delays
+	(*HeavyKey)(nil),                          // 45: kring.v1.HeavyKey
+	(*AccessList)(nil),                        // 46: kring.v1.AccessList
+	(*Replica)(nil),                           // 47: kring.v1.Replica
+	(*Partition)(nil),                         // 48: kring.v1.Partition
+	(*Settings)(nil),                          // 49: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 50: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 51: kring.v1.Wait
+	(*Sidelining)(nil),                        // 52: kring.v1.Sidelining
+	(*Balance)(nil),                           // 53: kring.v1.Balance
+	(*StandbyNote)(nil),                       // 54: kring.v1.StandbyNote
+	(ErrorCode)(0),                            // 55: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 56: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
-	38, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
+	39, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
 	0,  // 1: kring.v1.HeartbeatRequest.role:type_name -> kring.v1.HeartbeatRole
 	8,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
-	39, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
-	40, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
-	41, // 5: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
-	42, // 6: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	43, // 7: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
-	7,  // 8: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
-	6,  // 9: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
-	5,  // 10: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
-	31, // 11: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
-	44, // 12: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
-	44, // 13: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
-	12, // 14: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	11, // 15: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	10, // 16: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	45, // 17: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	46, // 18: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	47, // 19: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	38, // 20: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	48, // 21: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	21, // 22: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	22, // 23: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	23, // 24: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	24, // 25: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	18, // 26: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	32, // 27: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	33, // 28: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	49, // 29: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	41, // 30: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	50, // 31: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	51, // 32: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	52, // 33: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
-	53, // 34: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
-	18, // 35: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	38, // 36: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	8,  // 37: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	5,  // 38: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
-	1,  // 39: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	47, // 40: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	46, // 41: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	47, // 42: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	46, // 43: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	34, // 44: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	35, // 45: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	36, // 46: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	37, // 47: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	47, // 48: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	47, // 49: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	54, // 50: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	46, // 51: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	47, // 52: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	54, // 53: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 54: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 55: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	13, // 56: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	15, // 57: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	16, // 58: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	25, // 59: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	27, // 60: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	29, // 61: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	19, // 62: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 63: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	9,  // 64: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	14, // 65: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	55, // 66: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	17, // 67: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	26, // 68: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	28, // 69: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	30, // 70: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	20, // 71: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	63, // [63:72] is the sub-list for method output_type
-	54, // [54:63] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	40, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
+	41, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
+	12, // 5: kring.v1.HeartbeatRequest.move_times:type_name -> kring.v1.MoveTimes
+	42, // 6: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	43, // 7: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	44, // 8: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	7,  // 9: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
+	6,  // 10: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
+	5,  // 11: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
+	32, // 12: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
+	45, // 13: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
+	45, // 14: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
+	13, // 15: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	11, // 16: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	10, // 17: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	46, // 18: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	47, // 19: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	48, // 20: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	39, // 21: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	49, // 22: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	22, // 23: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	23, // 24: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	24, // 25: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	25, // 26: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	19, // 27: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	33, // 28: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	34, // 29: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	50, // 30: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	42, // 31: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	51, // 32: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	52, // 33: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	53, // 34: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
+	54, // 35: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
+	19, // 36: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	39, // 37: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	8,  // 38: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	5,  // 39: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
+	1,  // 40: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	48, // 41: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	47, // 42: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	48, // 43: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	47, // 44: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	35, // 45: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	36, // 46: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	37, // 47: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	38, // 48: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	48, // 49: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	48, // 50: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	55, // 51: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	47, // 52: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	48, // 53: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	55, // 54: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 55: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 56: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	14, // 57: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	16, // 58: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	17, // 59: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	26, // 60: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	28, // 61: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	30, // 62: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	20, // 63: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 64: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	9,  // 65: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	15, // 66: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	56, // 67: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	18, // 68: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	27, // 69: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	29, // 70: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	31, // 71: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	21, // 72: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	64, // [64:73] is the sub-list for method output_type
+	55, // [55:64] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3425,7 +3532,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()
-	file_kring_v1_coordinator_proto_msgTypes[11].OneofWrappers = []any{
+	file_kring_v1_coordinator_proto_msgTypes[12].OneofWrappers = []any{
 		(*LocateRequest_Key)(nil),
 		(*LocateRequest_Partition)(nil),
 	}
@@ -3435,7 +3542,7 @@ func file_kring_v1_coordinator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_coordinator_proto_rawDesc), len(file_kring_v1_coordinator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

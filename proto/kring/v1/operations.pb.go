@@ -1694,6 +1694,7 @@ type GetRebalanceResponse struct {
 	GuardP99Micros uint64                 `protobuf:"varint,8,opt,name=guard_p99_micros,json=guardP99Micros,proto3" json:"guard_p99_micros,omitempty"` // above it the moves slow down; 0: the guard is off, or does not know yet
 	GuardShare     float64                `protobuf:"fixed64,9,opt,name=guard_share,json=guardShare,proto3" json:"guard_share,omitempty"`              // of node_bytes_per_second that nodes may use now: 0 to 1
 	Nodes          []*NodeBalance         `protobuf:"bytes,10,rep,name=nodes,proto3" json:"nodes,omitempty"`                                           // now, and by the present plan
+	LimitedBy      string                 `protobuf:"bytes,11,opt,name=limited_by,json=limitedBy,proto3" json:"limited_by,omitempty"`                  // what limits the moves now, as a phrase for operators; empty: nothing moves, or it is not known
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1796,6 +1797,13 @@ func (x *GetRebalanceResponse) GetNodes() []*NodeBalance {
 		return x.Nodes
 	}
 	return nil
+}
+
+func (x *GetRebalanceResponse) GetLimitedBy() string {
+	if x != nil {
+		return x.LimitedBy
+	}
+	return ""
 }
 
 // Transfer is one copy in transfer.
@@ -2749,7 +2757,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"I\n" +
 	"\x14SetRebalanceResponse\x121\n" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"\x15\n" +
-	"\x13GetRebalanceRequest\"\xad\x03\n" +
+	"\x13GetRebalanceRequest\"\xcc\x03\n" +
 	"\x14GetRebalanceResponse\x121\n" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\x120\n" +
 	"\ttransfers\x18\x02 \x03(\v2\x12.kring.v1.TransferR\ttransfers\x12\x1d\n" +
@@ -2765,7 +2773,9 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\vguard_share\x18\t \x01(\x01R\n" +
 	"guardShare\x12+\n" +
 	"\x05nodes\x18\n" +
-	" \x03(\v2\x15.kring.v1.NodeBalanceR\x05nodes\"\x94\x02\n" +
+	" \x03(\v2\x15.kring.v1.NodeBalanceR\x05nodes\x12\x1d\n" +
+	"\n" +
+	"limited_by\x18\v \x01(\tR\tlimitedBy\"\x94\x02\n" +
 	"\bTransfer\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +

@@ -1,0 +1,136 @@
+package plan
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/coordinator/state"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// growth is a change of a busy cluster.
+type growth struct {
+	from, to   int // nodes
+	partitions uint32
+	load       float64 // part of the nodes' time, in the smaller one of the two clusters
+	link       float64 // bytes a second to each new node; 0: any number
+	dies       bool    // the nodes that leave have failed
+}
+
+func (g growth) String() string {
+	return fmt.Sprintf("%d to %d nodes,%d partitions,load %v,link %v,dies %v", g.from, g.to, g.partitions, g.load, g.link, g.dies)
+}
+
+// growthResult is what clients have seen before and during a growth.
+type growthResult struct {
+	before, during, after clientPhase
+	served                time.Duration // until each new node was a primary
+}
+
+// run runs the growth, for at most ten minutes. off, unless nil, switches a mechanism off.
+func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
+	w := newBusyWorld(t, g.from, g.partitions, g.load*min(float64(g.to)/float64(g.from), 1))
+	if off != nil {
+		off(w)
+	}
+	w.pass(15 * time.Second)
+	r.before = w.capacity.next()
+	var joiners []ring.NodeID
+	for range g.to - g.from {
+		m := w.newMember()
+		w.set(m)
+		joiners = append(joiners, m.Node)
+		if g.link > 0 {
+			w.capacity.links[m.Node] = g.link
+		}
+	}
+	for _, m := range w.table.Members[g.to:] {
+		w.table = drained(w.table, m.Node)
+		if g.dies {
+			w.view[m.Node] = Condition{Health: Failed}
+		}
+	}
+	for began := w.now(); w.now().Sub(began) < 10*time.Minute; {
+		w.lookAround()
+		for primaries := primariesOf(w.table); len(joiners) > 0 && primaries[joiners[0]] > 0; {
+			joiners, r.served = joiners[1:], w.now().Sub(began)
+		}
+		if m := w.planner.plan; m.stale == fresh && m.rests() {
+			break
+		}
+	}
+	r.during = w.capacity.next()
+	w.pass(3 * time.Second)
+	r.after = w.capacity.next()
+	w.verify()
+	t.Logf("took %.1f s; p99 %.0f, %.0f and %.0f ms, at most %.0f; %.0f failed; longest move %v; all joiners serve after %v", r.during.seconds,
+		1e3*r.before.p99(), 1e3*r.during.p99(), 1e3*r.after.p99(), 1e3*r.during.worstP99, r.during.failed, r.during.longestMove, r.served)
+	return r
+}
+
+func (w *world) pass(d time.Duration) {
+	for range d / lookEvery {
+		w.lookAround()
+	}
+}
+
+var narrow = growth{from: 5, to: 6, partitions: 64, load: 0.3, link: 3 << 20}
+
+// Without load, these changes take 6 s (3 to 6), 9 s (3 to 4), 20 s (6 to 3), 8 s (a loss) and 52 s (the narrow link).
+func TestBusyClusterChanges(t *testing.T) {
+	for g, most := range map[growth]time.Duration{
+		{from: 3, to: 6, partitions: 64, load: 0.5}:                20 * time.Second,
+		{from: 3, to: 6, partitions: 64, load: 0.85}:               35 * time.Second,
+		{from: 3, to: 6, partitions: 64, load: 0.98}:               60 * time.Second,
+		{from: 3, to: 6, partitions: 512, load: 0.8}:               35 * time.Second,
+		{from: 3, to: 4, partitions: 64, load: 0.8}:                35 * time.Second,
+		{from: 6, to: 3, partitions: 64, load: 0.7}:                75 * time.Second,
+		{from: 6, to: 5, partitions: 64, load: 0.7, dies: true}:    25 * time.Second,
+		{from: 5, to: 6, partitions: 64, load: 0.8, link: 3 << 20}: 75 * time.Second,
+		narrow: 75 * time.Second,
+	} {
+		t.Run(g.String(), func(t *testing.T) {
+			r := g.run(t, nil)
+			require.Zero(t, r.during.failed)
+			require.Less(t, r.during.seconds, most.Seconds())
+			require.Less(t, r.served, 4*time.Second, "each joiner is a primary from its first copies on")
+		})
+	}
+}
+
+func TestOverloadedClusterGetsItsCure(t *testing.T) {
+	r := growth{from: 3, to: 6, partitions: 64, load: 1.3}.run(t, nil)
+	require.Positive(t, r.before.failed)
+	require.Less(t, r.during.seconds, 20.0)
+	require.Zero(t, r.after.failed)
+}
+
+// Each mechanism that slows moves down must prevent over a quarter of some harm. So must the floor, which keeps them from slowing down.
+// The window of a joiner's entries has its ablation in package replica.
+func TestAblationsOfMoves(t *testing.T) {
+	small := growth{from: 3, to: 6, partitions: 512, load: 0.75}
+	took, p99 := func(r growthResult) float64 { return r.during.seconds }, func(r growthResult) float64 { return r.during.p99() }
+	input := func(change func(*Input)) func(*world) { return func(w *world) { w.tamper = change } }
+	limits := func(change func(*kringv1.TransferLimits)) func(*world) {
+		return func(w *world) { w.capacity.tamper = change }
+	}
+	for name, c := range map[string]struct {
+		growth
+		off  func(*world)
+		harm func(growthResult) float64
+	}{
+		"few moves at once":       {narrow, input(func(in *Input) { in.HasClients = false }), p99},
+		"batches of small copies": {growth{from: 3, to: 4, partitions: 512, load: 0.3}, input(func(in *Input) { in.Measured = nil }), took},
+		"gathered decisions":      {small, func(w *world) { w.capacity.ungathered = true }, p99},
+		"the throttled rate":      {narrow, limits(func(l *kringv1.TransferLimits) { l.BytesPerSecond = state.DefaultNodeBytesPerSecond }), p99},
+		"the joiner's places":     {growth{from: 5, to: 6, partitions: 512, load: 0.3, link: 3 << 20}, limits(func(l *kringv1.TransferLimits) { l.Transfers = 64 }), p99},
+		"the part of the time":    {small, limits(func(l *kringv1.TransferLimits) { l.TimePermille = 0 }), p99},
+		"the floor of busy nodes": {growth{from: 6, to: 3, partitions: 64, load: 0.7}, func(w *world) { w.capacity.hidesCPU = true }, took},
+	} {
+		t.Run(name, func(t *testing.T) { require.Less(t, c.harm(c.run(t, nil)), 0.75*c.harm(c.run(t, c.off))) })
+	}
+}

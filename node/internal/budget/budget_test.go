@@ -1,0 +1,187 @@
+package budget
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	mib        = 1 << 20
+	alivePause = 5 * time.Second
+)
+
+// takes draws bytes in chunks, as a snapshot does, and returns how long the limits delayed it.
+func takes(t *testing.T, p *Budget, id ring.PartitionID, bytes int) time.Duration {
+	t.Helper()
+	begun := time.Now()
+	for ; bytes > 0; bytes -= ChunkBytes {
+		require.NoError(t, p.Take(t.Context(), id, min(bytes, ChunkBytes), time.Minute, nil))
+	}
+	return time.Since(begun)
+}
+
+func TestPace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New()
+		require.Zero(t, takes(t, p, 1, 1<<30), "no limit before anybody named one")
+		require.True(t, p.Tell(&kringv1.TransferLimits{BytesPerSecond: 10 * mib, RepairBytesPerSecond: 40 * mib, Repairs: []uint32{7}}))
+		require.False(t, p.Tell(&kringv1.TransferLimits{BytesPerSecond: 10 * mib, RepairBytesPerSecond: 40 * mib, Repairs: []uint32{7}}))
+		require.False(t, p.Tell(nil), "as before")
+		require.InDelta(t, 10, takes(t, p, 1, 100*mib).Seconds(), 0.2)
+		require.InDelta(t, 10, takes(t, p, 7, 400*mib).Seconds(), 0.2, "a bucket of its own")
+		<-time.After(time.Hour)
+		require.InDelta(t, 10, takes(t, p, 1, 100*mib).Seconds(), 0.2, "a pause saves up no more than a tenth of a second")
+
+		p.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
+		begun := time.Now()
+		require.NoError(t, p.Take(t.Context(), 1, 16*mib, time.Minute, nil))
+		require.Less(t, time.Since(begun), time.Second, "nothing is too large to be sent")
+		require.InDelta(t, 16, takes(t, p, 1, 1).Seconds(), 1, "but paid for afterwards")
+	})
+}
+
+// TestPaceChangesAtOnce: a move that waits uses new limits as soon as they arrive.
+func TestPaceChangesAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for name, better := range map[string]*kringv1.TransferLimits{
+			"faster":      {BytesPerSecond: 100 * mib},
+			"no limit":    {},
+			"as a repair": {BytesPerSecond: 1, RepairBytesPerSecond: 1, Repairs: []uint32{3}},
+		} {
+			p := New()
+			p.Tell(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
+			require.NoError(t, p.Take(t.Context(), 3, 2*ChunkBytes, time.Minute, nil)) // which overdraws its bucket
+			var done atomic.Bool
+			go func() {
+				takes(t, p, 3, 1)
+				done.Store(true)
+			}()
+			<-time.After(time.Second)
+			synctest.Wait()
+			require.False(t, done.Load(), name)
+			p.Tell(better)
+			<-time.After(6 * time.Millisecond) // at 100 MiB/s, the bucket is overdrawn for another 5 ms
+			synctest.Wait()
+			require.True(t, done.Load(), name)
+		}
+	})
+}
+
+// TestPaceOfTheSlow: a move that waits for long shows that it is alive, and ends when its joiner is gone.
+func TestPaceOfTheSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New()
+		p.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
+		require.NoError(t, p.Take(t.Context(), 1, 16*mib, time.Minute, nil))
+		alive := 0
+		require.NoError(t, p.Take(t.Context(), 1, 16*mib, alivePause, func() error { alive++; return nil }))
+		require.NoError(t, p.Take(t.Context(), 1, 1, alivePause, func() error { alive++; return nil }))
+		require.InDelta(t, 2*3, alive, 1)
+
+		require.NoError(t, p.Take(t.Context(), 1, 64*mib, time.Minute, nil))
+		gone := kverr.New(kverr.Canceled, "gone")
+		require.ErrorIs(t, p.Take(t.Context(), 1, 1, alivePause, func() error { return gone }), gone)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Equal(t, kverr.Canceled, kverr.CodeOf(p.Take(ctx, 1, 1, time.Minute, nil)))
+	})
+}
+
+// TestPaceOfLinks: a link may send held entries when their bucket is no longer overdrawn, or when the limits change.
+func TestPaceOfLinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New()
+		l := &Link{Budget: p}
+		require.True(t, l.MaySend(1))
+		l.Sent(1, 100*mib)
+		p.Tell(&kringv1.TransferLimits{BytesPerSecond: mib, RepairBytesPerSecond: mib, Repairs: []uint32{2}})
+		require.True(t, l.MaySend(1))
+		l.Sent(1, 10*mib)
+		require.False(t, l.MaySend(1))
+		require.True(t, l.MaySend(2))
+		require.InDelta(t, 10, l.Hold.Seconds(), 0.5)
+		l.Sent(2, 2*mib)
+		require.False(t, l.MaySend(2))
+		require.InDelta(t, 2, l.Hold.Seconds(), 0.5, "the first of them")
+		<-time.After(l.Hold)
+		require.True(t, l.MaySend(2))
+		select {
+		case <-l.Changed:
+			t.Fatal("nothing has changed")
+		default:
+		}
+		changed := l.Changed
+		l.Reset()
+		require.Zero(t, l.Hold)
+		p.Tell(&kringv1.TransferLimits{BytesPerSecond: 50 * mib})
+		<-changed
+	})
+}
+
+// Snapshots work on chunks for ten seconds. All together keep to their part of the time, however slow a chunk or a wake-up is.
+func TestSnapshotsKeepToTheirTime(t *testing.T) {
+	const rereplicated, ms, lasts = 7, time.Millisecond, 10 * time.Second
+	for name, tc := range map[string]struct {
+		partitions  []ring.PartitionID
+		chunk, late time.Duration
+		part        float64
+	}{
+		"one move":           {[]ring.PartitionID{1}, ms, 0, 0.25},
+		"four moves":         {[]ring.PartitionID{1, 2, 3, 4}, ms, 0, 0.25},
+		"a slow disk":        {[]ring.PartitionID{1}, 100 * ms, 0, 0.25},
+		"late wake-ups":      {[]ring.PartitionID{1}, ms, 2 * ms, 0.25},
+		"a re-replication":   {[]ring.PartitionID{rereplicated}, ms, 0, 0.5},
+		"one beside a move":  {[]ring.PartitionID{1, rereplicated}, ms, 0, 0.75},
+		"a disk that stalls": {[]ring.PartitionID{1}, 4 * time.Second, 0, 0.8},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, began := New(), time.Now()
+				b.Tell(&kringv1.TransferLimits{TimePermille: 250, RepairTimePermille: 500, Repairs: []uint32{rereplicated}})
+				var moves sync.WaitGroup
+				for _, id := range tc.partitions {
+					moves.Go(func() {
+						for time.Since(began) < lasts {
+							<-time.After(tc.late + tc.chunk)
+							b.Yield(t.Context(), id, tc.chunk)
+						}
+					})
+				}
+				moves.Wait()
+				require.InEpsilon(t, tc.part, float64(b.Times().GetWorkMicros())/float64(time.Since(began).Microseconds()), 0.05)
+			})
+		})
+	}
+}
+
+func TestWithoutClientsNothingPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New()
+		b.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
+		b.Yield(t.Context(), 1, time.Second)
+		require.Zero(t, b.Times().GetYieldMicros())
+		require.Equal(t, ChunkBytes, b.NextChunkBytes())
+		require.InDelta(t, takes(t, b, 1, 10*mib).Microseconds(), b.Times().GetRateMicros(), 1000)
+	})
+}
+
+// A leader of an older release sends no part of the time, and expects moves to take a quarter while there are clients.
+func TestLimitsOfAnOlderLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New()
+		b.Tell(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
+		require.Equal(t, busyChunkBytes, b.NextChunkBytes())
+		b.Yield(t.Context(), 1, 10*time.Millisecond)
+		require.InDelta(t, 40_000, b.Times().GetYieldMicros(), 1)
+	})
+}
