@@ -32,7 +32,7 @@ type BatchLine struct {
 	Meta            map[string]string `json:"meta,omitempty"`
 	MetaBase64      map[string]string `json:"meta_base64,omitempty"` // values that are not UTF-8
 	TTL             json.RawMessage   `json:"ttl,omitempty"`         // "30s", or seconds; also of incr and touch
-	Expires         *time.Time        `json:"expires,omitempty"`
+	Expires         *time.Time        `json:"expires,omitempty"`     // in place of TTL
 
 	By *int64 `json:"by,omitempty"` // of incr; 1 unless given
 
@@ -41,10 +41,10 @@ type BatchLine struct {
 	IfExists  bool    `json:"if_exists,omitempty"`
 	IfAbsent  bool    `json:"if_absent,omitempty"`
 
-	// Fields of a listing that have no effect.
+	// Fields of a listing. For delete, incr, touch and check, Version is the default of IfVersion. Put and get ignore it.
 	Version uint64 `json:"version,omitempty"`
 	Bytes   uint64 `json:"bytes,omitempty"`
-	// The last line of a listing with summary=true is skipped.
+	// The last line of a listing with summary=true is skipped. Any other line with these fields is refused.
 	Complete bool   `json:"complete,omitempty"`
 	Keys     uint64 `json:"keys,omitempty"`
 }

@@ -33,7 +33,7 @@ var (
 )
 
 // postAtomic serves POST of /v1/batch?atomic=true: all lines are one transaction.
-func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.Query) error {
+func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.Query, form answerForm) error {
 	timeout, err := x.Timeout(q)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.
 	if err != nil {
 		return explainAtomic(err, lines, ops, results)
 	}
-	return srv.sendAtomic(x, lines, ops, results)
+	return srv.sendAtomic(x, form, lines, ops, results)
 }
 
 // atomicBodyLimit returns the size of the largest body of a transaction, and the error for a larger one.
@@ -168,11 +168,12 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 
 // sendAtomic sends one line for each operation of a transaction that has succeeded. It encodes a few lines at a time, because
 // JSON can be six times as long as the values.
-func (srv *Server) sendAtomic(x *exchange.Exchange, lines []uint64, ops []client.Op, results []client.OpResult) error {
+func (srv *Server) sendAtomic(x *exchange.Exchange, form answerForm, lines []uint64, ops []client.Op, results []client.OpResult) error {
 	header := x.Header()
 	header["Content-Type"] = []string{ndjson}
 	header["Cache-Control"] = []string{"no-store"}
 	var text []byte
+	total := api.BatchTotal{Lines: uint64(len(results))}
 	for i := range results {
 		if len(text) >= 2*streamWrites {
 			if _, err := x.Write(text); err != nil {
@@ -186,6 +187,9 @@ func (srv *Server) sendAtomic(x *exchange.Exchange, lines []uint64, ops []client
 		switch {
 		case r.Err != nil: // a key that does not exist
 			text = append(text, failedLine(lines[i], kverr.As(r.Err), true).text...)
+			total.Failed++
+			continue
+		case form.quiet:
 			continue
 		case ops[i].Kind == client.OpGet:
 			key := viewKey(&client.Item{
@@ -196,6 +200,9 @@ func (srv *Server) sendAtomic(x *exchange.Exchange, lines []uint64, ops []client
 			answer.Version = 0
 		}
 		text = append(text, encodeLine(&answer)...)
+	}
+	if form.summary {
+		text = append(text, encodeLine(total)...)
 	}
 	x.Send(text)
 	return nil

@@ -50,8 +50,7 @@ type batch struct {
 	window      int64 // bytes that operations in progress may hold
 	timeout     time.Duration
 	idempotency string
-	quiet       bool
-	summary     bool // the last line has the totals
+	answerForm
 
 	client presence
 	body   *patientBody
@@ -60,6 +59,12 @@ type batch struct {
 	text  []byte // answers that are not yet sent
 	held  int64  // bytes of text that are counted in Core.Answers
 	total api.BatchTotal
+}
+
+// answerForm says which lines the answer to a batch or a transaction has.
+type answerForm struct {
+	quiet   bool // only the failed lines
+	summary bool // the last line has the totals
 }
 
 // batchAnswer is the encoded answer to one line.
@@ -77,19 +82,21 @@ func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	atomic, err := q.Bool("atomic")
-	switch {
-	case err != nil:
-		return err
-	case atomic:
-		return srv.postAtomic(x, r, q)
-	}
-	b := &batch{server: srv, exchange: x, caller: srv.core.Caller(exchange.TokenOf(r)), control: http.NewResponseController(x.ResponseWriter)}
-	if b.quiet, err = q.Bool("quiet"); err != nil {
+	if err := refuseIgnored(r.Header, headersOfKey|headersOfValue); err != nil {
 		return err
 	}
-	if b.summary, err = q.Bool("summary"); err != nil {
+	atomic, atomicErr := q.Bool("atomic")
+	quiet, quietErr := q.Bool("quiet")
+	summary, summaryErr := q.Bool("summary")
+	if err := cmp.Or(atomicErr, quietErr, summaryErr); err != nil {
 		return err
+	}
+	form := answerForm{quiet: quiet, summary: summary || quiet}
+	if atomic {
+		return srv.postAtomic(x, r, q, form)
+	}
+	b := &batch{
+		server: srv, exchange: x, answerForm: form, caller: srv.core.Caller(exchange.TokenOf(r)), control: http.NewResponseController(x.ResponseWriter),
 	}
 	if b.timeout, err = x.Timeout(q); err != nil {
 		return err
@@ -362,7 +369,7 @@ func (b *batch) finish() error {
 		e := kverr.As(b.ended)
 		e = &kverr.Error{Code: e.Code, Message: e.Message + "; this line and those after it had no effect", RetryAfter: e.RetryAfter}
 		b.text = append(b.text, failedLine(b.lines.number+1, e, true).text...)
-	} else if b.quiet || b.summary {
+	} else if b.summary {
 		b.text = append(b.text, encodeLine(b.total)...)
 	}
 	if b.ended != nil {

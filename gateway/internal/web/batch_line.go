@@ -110,12 +110,15 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return nil, kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object on each line")
 	}
-	if line.Complete {
+	if endsListing(&line) {
 		return nil, nil
 	}
 	kind, known := opKinds[line.Op]
 	if !known {
 		return nil, kverr.Newf(kverr.BadRequest, "op is %q: use put, get, delete, incr, touch, delete_prefix or check", line.Op)
+	}
+	if err := checkFields(kind, &line); err != nil {
+		return nil, err
 	}
 	op := &lineOp{kind: kind, delta: 1}
 	var err error
@@ -132,9 +135,6 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 		return nil, core.TooLarge(maxValue)
 	}
 	if line.By != nil {
-		if kind != client.OpIncr {
-			return nil, kverr.New(kverr.BadRequest, "by is for incr only")
-		}
 		op.delta = *line.By
 	}
 	return op, op.setCondition(&line)
@@ -145,15 +145,10 @@ func given(field json.RawMessage) bool { return len(field) > 0 && string(field) 
 
 // lineTarget returns the key of a line, or its prefix.
 func lineTarget(kind client.OpKind, line *api.BatchLine) ([]byte, error) {
-	hasPrefix := line.Prefix != "" || line.PrefixBase64 != ""
 	switch {
-	case kind != client.OpDeletePrefix && hasPrefix:
-		return nil, kverr.New(kverr.BadRequest, "prefix is for delete_prefix only")
 	case kind != client.OpDeletePrefix:
 		return lineKey("key", line.Key, line.KeyBase64)
-	case line.Key != "" || line.KeyBase64 != "":
-		return nil, kverr.New(kverr.BadRequest, "delete_prefix takes prefix in place of key")
-	case !hasPrefix:
+	case line.Prefix == "" && line.PrefixBase64 == "":
 		return nil, errEmptyPrefix
 	}
 	return lineKey("prefix", line.Prefix, line.PrefixBase64)
@@ -175,15 +170,10 @@ func lineKey(field, plain, encoded string) ([]byte, error) {
 
 // setValue sets the value and the attributes of a put.
 func (op *lineOp) setValue(line *api.BatchLine) error {
-	some := given(line.Value) || line.ValueBase64 != nil
-	if op.kind != client.OpPut {
-		if some {
-			return kverr.Newf(kverr.BadRequest, "value is for put only, and op is %s", line.Op)
-		}
-		return nil
-	}
 	switch {
-	case !some:
+	case op.kind != client.OpPut:
+		return nil
+	case !given(line.Value) && line.ValueBase64 == nil:
 		return kverr.New(kverr.BadRequest, `the line has no value; an empty one is "value":""`)
 	case line.ValueBase64 != nil && given(line.Value):
 		return kverr.New(kverr.BadRequest, "give value or value_base64, not both")
@@ -223,14 +213,21 @@ func (op *lineOp) setAttributes(line *api.BatchLine) error {
 		a.Metadata[strings.ToLower(name)] = value
 		size += len(name) + len(value)
 	}
+	if len(a.Metadata) < len(line.Meta)+len(line.MetaBase64) {
+		return kverr.New(kverr.BadRequest, "meta and meta_base64 have a name twice, whatever its case: leave one of them")
+	}
 	if size > MaxAttributeBytes {
 		return kverr.Newf(kverr.BadRequest, "content_type, content_encoding and meta have %d bytes together: at most %d are kept",
 			size, MaxAttributeBytes)
 	}
-	if line.Expires != nil {
+	switch {
+	case line.Expires == nil || line.Expires.IsZero():
+	case !given(line.TTL) || strings.EqualFold(strings.Trim(string(line.TTL), `"`), api.NoTTL): // none only exempts from a default TTL
 		a.Expires = *line.Expires
+	case line.Version == 0: // in the line of a listing, ttl replaces the listed expiry
+		return kverr.New(kverr.BadRequest, "give ttl or expires, not both")
 	}
-	if size > 0 || line.Expires != nil {
+	if size > 0 || !a.Expires.IsZero() {
 		op.options = append(op.options, client.WithAttributes(a))
 	}
 	return nil
@@ -244,8 +241,6 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 		return err
 	case !given(line.TTL):
 		return nil
-	case op.kind != client.OpPut && op.kind != client.OpIncr:
-		return kverr.Newf(kverr.BadRequest, "ttl is for put, incr and touch, and op is %s", line.Op)
 	case strings.EqualFold(text, api.NoTTL):
 		op.options = append(op.options, client.NoDefaultTTL())
 		return nil
@@ -258,13 +253,15 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 	return nil
 }
 
+// setCondition sets the condition of a line. version is one too, except where it only says which version a listing has shown.
 func (op *lineOp) setCondition(line *api.BatchLine) error {
+	if line.Version != 0 && line.IfVersion == nil && op.kind != client.OpPut && op.kind != client.OpGet {
+		line.IfVersion = &line.Version
+	}
 	c := client.Condition{IfExists: line.IfExists, IfAbsent: line.IfAbsent}
 	switch {
 	case line.IfVersion == nil && !line.IfExists && !line.IfAbsent:
 		return nil
-	case op.kind == client.OpGet || op.kind == client.OpDeletePrefix:
-		return kverr.New(kverr.BadRequest, "conditions are for put, delete, incr, touch and check")
 	case line.IfVersion != nil && *line.IfVersion == 0:
 		c.IfAbsent = true
 	case line.IfVersion != nil:

@@ -18,12 +18,9 @@ import (
 // putKey serves PUT, and POST with a value. It checks everything else before it reads the body. The request's timeout
 // starts after the body has arrived, because the body has a deadline of its own.
 func (srv *Server) putKey(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r, "ttl", lockParameter)
+	m, err := parseMutation(x, r, headersOfValue&^headersOfMeta, "ttl", lockParameter)
 	if err != nil {
 		return err
-	}
-	if len(r.Header["Content-Range"]) > 0 {
-		return kverr.New(kverr.BadRequest, "Content-Range: a value is written whole or not at all")
 	}
 	ttl, err := m.ttl()
 	if err != nil {
@@ -77,7 +74,7 @@ func (srv *Server) storeValue(ctx context.Context, x *exchange.Exchange, m *muta
 
 // deleteKey serves DELETE. The answer does not say whether the key existed, so a repeated DELETE gets the same answer.
 func (srv *Server) deleteKey(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r)
+	m, err := parseMutation(x, r, headersOfPart)
 	if err == nil {
 		err = x.NoBody()
 	}
@@ -106,7 +103,7 @@ func (srv *Server) postKey(x *exchange.Exchange, r *http.Request) error {
 	if !r.URL.Query().Has("incr") && x.HasBody() {
 		return srv.putKey(x, r)
 	}
-	m, err := parseMutation(x, r, "incr", "ttl")
+	m, err := parseMutation(x, r, headersOfValue, "incr", "ttl")
 	if err == nil {
 		err = x.NoBody()
 	}
@@ -156,12 +153,15 @@ type mutation struct {
 }
 
 // parseMutation parses the request except for its body and the values of parameters. These are the query parameters
-// that the method allows besides timeout=.
-func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) (m mutation, err error) {
+// that the method allows besides timeout=. It refuses the ignored headers.
+func parseMutation(x *exchange.Exchange, r *http.Request, ignored headerSet, parameters ...string) (m mutation, err error) {
 	if m.key, err = keyFromPath(r.URL); err != nil {
 		return m, err
 	}
 	if m.query, m.timeout, err = x.TimedQuery(append(parameters, "timeout")...); err != nil {
+		return m, err
+	}
+	if err := refuseIgnored(r.Header, ignored); err != nil {
 		return m, err
 	}
 	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {

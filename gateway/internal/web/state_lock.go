@@ -60,7 +60,7 @@ func sendHolder(x *exchange.Exchange, l *stateLock) {
 // changeLock serves LOCK and UNLOCK. Both may be repeated. An UNLOCK without an ID removes any lock: Terraform's
 // force-unlock sends that.
 func (srv *Server) changeLock(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r)
+	m, err := parseMutation(x, r, headersOfKey|headersOfTTL)
 	if err != nil {
 		return err
 	}

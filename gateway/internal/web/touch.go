@@ -9,7 +9,7 @@ import (
 
 // touchKey serves PATCH, which changes only the expiry of a key.
 func (srv *Server) touchKey(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r, "ttl")
+	m, err := parseMutation(x, r, headersOfValue, "ttl")
 	if err == nil {
 		err = x.NoBody()
 	}

@@ -376,7 +376,7 @@ func (t *twin) Atomic(ctx context.Context, ops []client.Op, options ...client.Op
 		switch out[i].Result = answer; op.Kind {
 		case client.OpPut:
 			asked := client.AskedBy(op.Options...)
-			t.values[string(op.Key)] = client.Value{Result: r, Value: op.Value, Size: uint64(len(op.Value)), Attributes: asked.Attributes}
+			t.values[string(op.Key)] = client.Value{Result: r, Value: op.Value, Size: uint64(len(op.Value)), Attributes: asked.Attributes, TTL: asked.TTL}
 		case client.OpDelete:
 			delete(t.values, string(op.Key))
 		default:
