@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -17,8 +18,8 @@ type Difference struct {
 	RunsA          int     `json:"runs_a"`
 	RunsB          int     `json:"runs_b"`
 	Ratio          float64 `json:"ratio"` // B ÷ A
-	// Low and High are the 95% confidence interval of Ratio, from Welch's interval on the logarithms. They are null if
-	// a side has a single run: nothing can then distinguish a change from chance.
+	// Low and High are the confidence interval of Ratio, from Student's interval on the logarithms. The intervals of all figures
+	// hold together with a confidence of 95%. They are null if nothing shows how much the figure varies by chance.
 	Low  *float64 `json:"low"`
 	High *float64 `json:"high"`
 	// Regression is true if B is worse by more than the bound. If there is an interval, it must also exclude 1.
@@ -32,6 +33,7 @@ const (
 	verdictALittle = "worse"  // within the bound
 	verdictBetter  = "better" //
 	verdictSame    = "no change seen"
+	verdictUnknown = "needs repeats"
 )
 
 // figure is one measured quantity of a run. of returns 0 if the run does not have it.
@@ -39,14 +41,15 @@ type figure struct {
 	name   string
 	higher bool
 	of     func(*Result) float64
+	second func(*Second) float64 // nil if the seconds lack it
 }
 
 func figures(all []*Result) []figure {
 	fs := []figure{
-		{"operations a second", true, func(r *Result) float64 { return r.Throughput }},
-		{"p50 (µs)", false, func(r *Result) float64 { return r.Latency.P50 }},
-		{"p99 (µs)", false, func(r *Result) float64 { return r.Latency.P99 }},
-		{"p99.9 (µs)", false, func(r *Result) float64 { return r.Latency.P999 }},
+		{"operations a second", true, func(r *Result) float64 { return r.Throughput }, func(s *Second) float64 { return s.PerSecond }},
+		{"p50 (µs)", false, func(r *Result) float64 { return r.Latency.P50 }, func(s *Second) float64 { return s.P50 }},
+		{"p99 (µs)", false, func(r *Result) float64 { return r.Latency.P99 }, func(s *Second) float64 { return s.P99 }},
+		{"p99.9 (µs)", false, func(r *Result) float64 { return r.Latency.P999 }, func(s *Second) float64 { return s.P999 }},
 	}
 	kinds := map[string]bool{}
 	for _, r := range all {
@@ -57,8 +60,8 @@ func figures(all []*Result) []figure {
 	if len(kinds) > 1 {
 		for _, kind := range slices.Sorted(maps.Keys(kinds)) {
 			fs = append(fs,
-				figure{kind + " p50 (µs)", false, func(r *Result) float64 { return r.Kinds[kind].Latency.P50 }},
-				figure{kind + " p99 (µs)", false, func(r *Result) float64 { return r.Kinds[kind].Latency.P99 }})
+				figure{kind + " p50 (µs)", false, func(r *Result) float64 { return r.Kinds[kind].Latency.P50 }, nil},
+				figure{kind + " p99 (µs)", false, func(r *Result) float64 { return r.Kinds[kind].Latency.P99 }, nil})
 		}
 	}
 	return append(fs,
@@ -67,18 +70,24 @@ func figures(all []*Result) []figure {
 				sum += p.PerMillion
 			}
 			return sum
-		}},
+		}, nil},
 		figure{"peak memory (bytes)", false, func(r *Result) (sum float64) {
 			for _, p := range r.Processes {
 				sum += float64(p.PeakMemory)
 			}
 			return sum
-		}},
-		figure{"disk bytes a user byte", false, func(r *Result) float64 { return r.DiskPerUserByte }})
+		}, nil},
+		figure{"disk bytes a user byte", false, func(r *Result) float64 { return r.DiskPerUserByte }, nil})
 }
 
-// maxMoreFailed is the largest increase of the share of failed operations that is not a regression.
-const maxMoreFailed = 0.001
+const (
+	// maxMoreFailed is the largest increase of the share of failed operations that is not a regression.
+	maxMoreFailed = 0.001
+	// falseAlarms is the highest chance that any interval of a comparison misses the truth. Each figure gets an equal part of it.
+	falseAlarms = 0.05
+	// leastSeconds is how many seconds of a single run can stand in for repeats.
+	leastSeconds = 3
+)
 
 // Diff compares runs b with runs a. bound is the fraction by which b may be worse, such as 0.05. Diff skips figures
 // that a run lacks. notes lists what weakens the comparison. Diff fails if the runs have different settings.
@@ -90,17 +99,30 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 	if notes, err = alike(runs); err != nil {
 		return nil, nil, err
 	}
-	for _, f := range figures(runs) {
-		va, okA := logs(a, f)
-		vb, okB := logs(b, f)
-		if okA && okB {
-			all = append(all, compare(f, va, vb, bound))
-		}
+	compared := slices.DeleteFunc(figures(runs), func(f figure) bool {
+		return slices.ContainsFunc(runs, func(r *Result) bool { return !(f.of(r) > 0) })
+	})
+	chance := falseAlarms / float64(len(compared)+1) // one more for the share that failed
+	single := len(runs) == 2
+	blind := single && min(len(wholeSeconds(a[0])), len(wholeSeconds(b[0]))) < leastSeconds
+	if blind {
+		notes = append(notes, "two short runs cannot tell a change from chance, so the ratio alone decides: use --repeat")
 	}
-	if fa, fb := failedShare(a), failedShare(b); fb > fa+maxMoreFailed {
+	for _, f := range compared {
+		d := compare(f, sampleOf(a, f, math.Log, single), sampleOf(b, f, math.Log, single), chance)
+		d.judge(bound, blind)
+		all = append(all, d)
+	}
+	share := figure{name: "share that failed", of: failedShare, second: failedShareOfSecond}
+	plain := func(v float64) float64 { return v }
+	sa, sb := sampleOf(a, share, plain, single), sampleOf(b, share, plain, single)
+	if half, _ := margin(sa, sb, chance); sb.mean-sa.mean > max(maxMoreFailed, half) {
 		all = append(all, Difference{
-			Figure: "share that failed", A: fa, B: fb, RunsA: len(a), RunsB: len(b), Regression: true, Verdict: verdictWorse,
+			Figure: share.name, A: sa.mean, B: sb.mean, RunsA: len(a), RunsB: len(b), Regression: true, Verdict: verdictWorse,
 		})
+	}
+	if len(all) == 0 {
+		return nil, nil, errors.New("the results have no figure in common: compare runs in which operations succeeded, and no sweeps")
 	}
 	return all, notes, nil
 }
@@ -116,10 +138,18 @@ func alike(runs []*Result) (notes []string, err error) {
 	first := runs[0]
 	asked := func(r *Result) Settings {
 		s := r.Settings
-		s.Hot, s.Seed = nil, 0 // Hot is a pointer and is compared below; repeats may have different seeds
+		s.Hot, s.Seed, s.Connections = nil, 0, 0 // Hot and Connections are compared below; repeats may have different seeds
 		return s
 	}
+	connections := 0 // earlier releases and some targets do not record them
 	for _, r := range runs {
+		connections = cmp.Or(connections, r.Settings.Connections)
+		if own := r.Settings.Connections; own != 0 && own != connections && r.Settings.Workers == first.Settings.Workers {
+			return nil, fmt.Errorf("the runs were not asked for the same: %d and %d connections", connections, own)
+		}
+		if (r.Account == nil) != (first.Account == nil) {
+			note("a run is of an earlier release, which had 64 connections by default and counted the rate at the end differently")
+		}
 		if r.Format != ResultFormat {
 			return nil, fmt.Errorf("a result has format %d, this program reads %d", r.Format, ResultFormat)
 		}
@@ -145,50 +175,74 @@ func alike(runs []*Result) (notes []string, err error) {
 	return notes, nil
 }
 
-// logs returns the logarithm of a figure for each run, or false if a run lacks the figure.
-func logs(runs []*Result, f figure) (values []float64, ok bool) {
+// failedShare returns the share of the operations that failed, hung or were never sent.
+func failedShare(r *Result) float64 {
+	return float64(r.lost()) / float64(max(1, r.lost()+r.Operations))
+}
+
+func failedShareOfSecond(s *Second) float64 {
+	lost := s.Skipped
+	for _, n := range s.Errors {
+		lost += n
+	}
+	return float64(lost) / float64(max(1, lost+s.Operations))
+}
+
+// wholeSeconds returns the seconds of a run without a short one at its end.
+func wholeSeconds(r *Result) []Second {
+	return slices.DeleteFunc(slices.Clone(r.Seconds), func(s Second) bool { return s.Length < 0.5 })
+}
+
+// sampleOf returns a figure of the runs on a scale. If single is set, there are no repeats, and a run is taken to vary as much as one
+// of its seconds.
+func sampleOf(runs []*Result, f figure, scale func(float64) float64, single bool) sample {
+	var values, seconds []float64
 	for _, r := range runs {
-		v := f.of(r)
-		if !(v > 0) {
-			return nil, false
+		values = append(values, scale(f.of(r)))
+	}
+	s := newSample(values)
+	if !single || f.second == nil {
+		return s
+	}
+	for _, second := range wholeSeconds(runs[0]) {
+		if v := scale(f.second(&second)); !math.IsInf(v, 0) {
+			seconds = append(seconds, v)
 		}
-		values = append(values, math.Log(v))
 	}
-	return values, true
+	if len(seconds) >= leastSeconds {
+		within := newSample(seconds)
+		s.variance, s.freedom = within.variance, within.freedom
+	}
+	return s
 }
 
-func failedShare(runs []*Result) float64 {
-	var failed, all uint64
-	for _, r := range runs {
-		failed, all = failed+r.Failed, all+r.Failed+r.Operations
-	}
-	if all == 0 {
-		return 0
-	}
-	return float64(failed) / float64(all)
-}
-
-func compare(f figure, a, b []float64, bound float64) Difference {
-	meanA, varA := meanAndVariance(a)
-	meanB, varB := meanAndVariance(b)
+// compare returns the ratio of two samples of logarithms, and its interval.
+func compare(f figure, a, b sample, chance float64) Difference {
 	d := Difference{
-		Figure: f.name, HigherIsBetter: f.higher, A: math.Exp(meanA), B: math.Exp(meanB), RunsA: len(a), RunsB: len(b),
-		Ratio: math.Exp(meanB - meanA),
+		Figure: f.name, HigherIsBetter: f.higher, A: math.Exp(a.mean), B: math.Exp(b.mean), RunsA: a.runs, RunsB: b.runs,
+		Ratio: math.Exp(b.mean - a.mean),
 	}
-	changed := true
-	if len(a) > 1 && len(b) > 1 {
-		half := welch(varA, varB, len(a), len(b))
-		low, high := math.Exp(meanB-meanA-half), math.Exp(meanB-meanA+half)
-		d.Low, d.High = &low, &high
-		changed = low > 1 || high < 1
+	if half, known := margin(a, b, chance); known {
+		half = min(half, widestMargin)
+		d.Low, d.High = new(d.Ratio*math.Exp(-half)), new(d.Ratio*math.Exp(half))
 	}
+	return d
+}
+
+// widestMargin keeps an interval finite, as JSON needs it.
+const widestMargin = 20
+
+// judge sets the verdict. If blind is set, a ratio without an interval counts as a change.
+func (d *Difference) judge(bound float64, blind bool) {
 	worse := d.Ratio // factor by which b is worse; below 1 it is better
-	if f.higher {
+	if d.HigherIsBetter {
 		worse = 1 / d.Ratio
 	}
 	switch {
-	case !changed || worse == 1:
+	case worse == 1, d.Low != nil && *d.Low <= 1 && *d.High >= 1:
 		d.Verdict = verdictSame
+	case d.Low == nil && !blind:
+		d.Verdict = verdictUnknown
 	case worse > 1+bound:
 		d.Verdict, d.Regression = verdictWorse, true
 	case worse > 1:
@@ -196,41 +250,4 @@ func compare(f figure, a, b []float64, bound float64) Difference {
 	default:
 		d.Verdict = verdictBetter
 	}
-	return d
-}
-
-func meanAndVariance(values []float64) (mean, variance float64) {
-	for _, v := range values {
-		mean += v / float64(len(values))
-	}
-	for _, v := range values {
-		variance += (v - mean) * (v - mean)
-	}
-	if len(values) > 1 {
-		variance /= float64(len(values) - 1)
-	}
-	return mean, variance
-}
-
-// welch returns half the width of the 95% confidence interval of a difference of means.
-func welch(varA, varB float64, n, m int) float64 {
-	a, b := varA/float64(n), varB/float64(m)
-	if a+b == 0 {
-		return 0
-	}
-	freedom := (a + b) * (a + b) / (a*a/float64(n-1) + b*b/float64(m-1))
-	return student(freedom) * math.Sqrt(a+b)
-}
-
-// students holds Student's t at 97.5% for 1, 2, 3 … degrees of freedom.
-var students = []float64{
-	12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262, 2.228, 2.201, 2.179, 2.160, 2.145, 2.131,
-	2.120, 2.110, 2.101, 2.093, 2.086, 2.080, 2.074, 2.069, 2.064, 2.060, 2.056, 2.052, 2.048, 2.045, 2.042,
-}
-
-// student returns Student's t for the given degrees of freedom. It rounds them down, so that intervals are too wide
-// rather than too narrow.
-func student(freedom float64) float64 {
-	const rounding = 1e-9 // a rounding error must not cost a degree of freedom
-	return students[max(1, min(len(students), int(freedom+rounding)))-1]
 }

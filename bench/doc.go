@@ -7,11 +7,17 @@
 // # Time
 //
 // An open loop (Pace.Rate) follows a schedule: operation i is due at i/rate. Latency counts from that intended start,
-// and service time from the real start. So a server that stalls cannot hide the stall by delaying the generator
-// (coordinated omission). The generator counts and prints the slots that it started late or never.
+// and service time from the moment it has a connection. So a server that stalls cannot hide the stall by delaying the
+// generator (coordinated omission). The generator counts and prints the slots that it started late or never.
 //
 // A closed loop (Pace.Workers alone) starts the next operation of a worker when the last one has ended. There latency
-// equals service time, and a stall shows as one slow operation per worker. Use a closed loop to measure throughput.
+// equals service time, except for the wait for a connection. A stall shows as one slow operation per worker.
+// Use a closed loop to measure throughput.
+//
+// # The account
+//
+// Each operation enters the Account once: as answered, failed, still waiting, or never sent. The rate, the verdict, the
+// thresholds and the steps of a sweep derive from it. TestRunEqualsItsModel compares all of them with model servers.
 //
 // # Correctness
 //

@@ -15,11 +15,11 @@ func TestLateStartsMatterAsAPartOfLatencies(t *testing.T) {
 		matters  bool
 	}{{4, 26, false}, {4, 10, true}, {1.9, 2, false}, {50, 100, true}} {
 		g := Generator{WakeLag: Summary{P99: c.lag * 1000}}
-		g.judge(Pace{Rate: 300}, c.p99*1000)
+		g.judge(c.p99 * 1000)
 		require.False(t, g.Bottleneck, "%+v", c)
 		require.Equal(t, c.matters, len(g.Notes) > 0)
 		g.Unsent = 1
-		g.judge(Pace{Rate: 300}, c.p99*1000)
+		g.judge(c.p99 * 1000)
 		require.Equal(t, c.matters, g.Bottleneck, "%+v", c)
 	}
 }

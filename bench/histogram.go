@@ -32,6 +32,27 @@ func (h histogram) record(d time.Duration) {
 // merge adds the counts of from. Both histograms have the same layout, so no value is dropped.
 func (h histogram) merge(from histogram) { h.Merge(from.Histogram) }
 
+func (h histogram) count() int64 {
+	if h.Histogram == nil {
+		return 0
+	}
+	return h.TotalCount()
+}
+
+// rankOf returns the rank of a quantile among n values. It rounds as HdrHistogram does.
+func rankOf(quantile float64, n int64) int64 { return int64(quantile*float64(n) + 0.5) }
+
+// at returns a quantile, or 0 if there are no values.
+func (h histogram) at(quantile float64) time.Duration { return h.atRank(rankOf(quantile, h.count())) }
+
+// atRank returns the value with this rank, counted from 1.
+func (h histogram) atRank(rank int64) time.Duration {
+	if h.count() == 0 {
+		return 0
+	}
+	return time.Duration(h.ValueAtPercentile(100 * float64(rank) / float64(h.count())))
+}
+
 // Summary holds the main figures of a histogram. All times are in microseconds.
 type Summary struct {
 	Count  uint64  `json:"count"`

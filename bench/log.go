@@ -95,18 +95,21 @@ var csvColumns = []string{
 	"failed", "errors", "outstanding", "late", "skipped", "events",
 }
 
+// csvLastColumns follow the columns of the kinds. Scripts may count columns, so new ones go here.
+var csvLastColumns = []string{"rate", "cut_off", "unsent"}
+
 // Second writes one line. It can serve as Config.OnSecond.
 func (c *CSV) Second(s Second) {
 	if !c.header {
 		c.header = true
-		_ = c.w.Write(append(slices.Clone(csvColumns), kindNames[:]...)) // Err returns the error
+		_ = c.w.Write(slices.Concat(csvColumns, kindNames[:], csvLastColumns)) // Err returns the error
 	}
 	number := func(v float64) string { return strconv.FormatFloat(v, 'f', -1, 64) }
 	count := func(v uint64) string { return strconv.FormatUint(v, 10) }
-	var failed uint64
+	var failures uint64
 	var errs, events []string
 	for _, name := range slices.Sorted(maps.Keys(s.Errors)) {
-		failed += s.Errors[name]
+		failures += s.Errors[name]
 		errs = append(errs, name+"="+count(s.Errors[name]))
 	}
 	for _, e := range s.Events {
@@ -114,11 +117,11 @@ func (c *CSV) Second(s Second) {
 	}
 	line := []string{
 		number(s.At), number(s.Length), count(s.Operations), number(s.PerSecond), number(s.P50), number(s.P99), number(s.P999), number(s.Max),
-		count(failed), strings.Join(errs, " "), strconv.Itoa(s.Outstanding), count(s.Late), count(s.Skipped), strings.Join(events, "; "),
+		count(failures), strings.Join(errs, " "), strconv.Itoa(s.Outstanding), count(s.Late), count(s.Skipped), strings.Join(events, "; "),
 	}
 	for _, name := range kindNames {
 		line = append(line, count(s.ByKind[name]))
 	}
-	_ = c.w.Write(line)
+	_ = c.w.Write(append(line, number(s.Rate), count(s.CutOff), count(s.Unsent)))
 	c.w.Flush() // keep the data that was measured before a crash
 }

@@ -30,32 +30,28 @@ type Second struct {
 	Late        uint64            `json:"late"`             // slots started more than LateAfter late
 	Skipped     uint64            `json:"skipped"`          // slots never started
 	Events      []Event           `json:"events,omitempty"` // since the last Second
+	// Rate is the rate of an open loop. CutOff and Unsent count the operations that the end of the run found waiting, or not yet sent.
+	Rate   float64 `json:"rate,omitempty"`
+	CutOff uint64  `json:"cut_off,omitempty"`
+	Unsent uint64  `json:"unsent,omitempty"`
 	// Moved counts the steps of a rebalance: changes of a partition's copies or primary. MovesLeft counts the copies that must
 	// still move.
 	Moved     int `json:"partition_changes,omitempty"`
 	MovesLeft int `json:"moves_left,omitempty"`
 }
 
-// sample is one finished operation.
-type sample struct {
-	kind             Kind
-	latency, service time.Duration // latency from the intended start
-	written          int           // bytes of key and value, for a write
-	code             kverr.Code    // 0 if the operation succeeded
-	interrupted      bool          // cut off by the end of ctx: neither success nor error
-	inWindow         bool          // ended before the run's planned end
-}
-
-// Recorder collects samples and events. Workers are spread over shards, so that they rarely contend for a lock.
+// Recorder collects operations and events. Workers are spread over shards, so that they rarely contend for a lock.
 type Recorder struct {
 	start  time.Time // of the measured part
 	shards []shard
 	log    *HistogramLog // nil for no log
+	rate   float64       // of an open loop
 
 	// mu guards the fields below. It is locked before a shard's lock, never after it.
 	mu       sync.Mutex
 	lastTick time.Time
 	total    counts
+	second   counts // keeps its histograms from one tick to the next
 	seconds  []Second
 	events   []Event
 	reported int    // number of events that are already in a Second
@@ -69,16 +65,21 @@ type shard struct {
 	_       [64]byte // keeps the locks of neighbouring shards on separate cache lines
 }
 
-// counts holds the totals of samples.
+// counts holds the totals of operations.
 type counts struct {
 	latency, service [kindCount]histogram // of successful operations; the Histogram inside is nil until its first use
 	failed           histogram            // latency of failed operations
+	refused          histogram            // latency of the failed operations that the target has answered
+	connecting       histogram            // waits for a connection
 	wakeLag          histogram            // how late the generator woke up for slots that it waited for
 	errors           map[kverr.Code]uint64
 	errorsByKind     [kindCount]map[kverr.Code]uint64
-	inWindow         uint64
+	entries          uint64 // all operations, whatever their fate
 	userBytes        uint64 // bytes of keys and values in successful writes
-	interrupted      uint64
+	waiting          uint64
+	withheld         uint64
+	queued           uint64 // operations that found all connections in use
+	exhausted        uint64 // operations for which this machine could open no connection
 	late             uint64
 	lateBlocked      uint64
 	skipped          uint64
@@ -94,11 +95,11 @@ func newRecorder(start time.Time) *Recorder {
 
 func (r *Recorder) shard(worker int) *shard { return &r.shards[worker%len(r.shards)] }
 
-func (r *Recorder) record(worker int, s sample) {
+func (r *Recorder) record(worker int, e *entry) {
 	sh := r.shard(worker)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	sh.current.add(s)
+	sh.current.add(e)
 }
 
 // waited records how late the generator started a slot that it had waited for.
@@ -109,20 +110,14 @@ func (r *Recorder) waited(worker int, lag time.Duration) {
 	use(&sh.current.wakeLag).record(lag)
 }
 
-// slip counts a slot that was started late or skipped. blocked means that all other workers were busy.
-func (r *Recorder) slip(worker int, late, blocked, skipped bool) {
+// late counts a slot that was started late. blocked means that all other workers were busy.
+func (r *Recorder) late(worker int, blocked bool) {
 	sh := r.shard(worker)
 	sh.mu.Lock()
 	defer sh.mu.Unlock()
-	c := sh.current
-	switch {
-	case skipped:
-		c.skipped++
-	case late:
-		c.late++
-		if blocked {
-			c.lateBlocked++
-		}
+	sh.current.late++
+	if blocked {
+		sh.current.lateBlocked++
 	}
 }
 
@@ -134,11 +129,15 @@ func (r *Recorder) event(at time.Time, label string) {
 }
 
 // tick closes the second that ends now, and adds its counts to the total. It returns false if the second has no length
-// and no content.
-func (r *Recorder) tick(now time.Time, outstanding int) (Second, bool) {
+// and no content. For the last second, scheduled is the number of slots in the run: those without an entry are unsent.
+func (r *Recorder) tick(now time.Time, outstanding int, scheduled uint64) (Second, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var sum counts
+	if now.Before(r.lastTick) { // the run has ended in its warm-up
+		now = r.lastTick
+	}
+	sum := &r.second
+	sum.reset()
 	for i := range r.shards {
 		sh := &r.shards[i]
 		sh.mu.Lock()
@@ -147,20 +146,21 @@ func (r *Recorder) tick(now time.Time, outstanding int) (Second, bool) {
 		sum.merge(sh.spare)
 		sh.spare.reset()
 	}
-	r.total.merge(&sum)
+	r.total.merge(sum)
 	if r.log != nil {
-		r.log.interval(r.lastTick, now, &sum)
+		r.log.interval(r.lastTick, now, sum)
 	}
 	s := sum.second()
 	s.At, s.Length = now.Sub(r.start).Seconds(), now.Sub(r.lastTick).Seconds()
 	if s.Length > 0 {
 		s.PerSecond = float64(s.Operations) / s.Length
 	}
-	s.Outstanding = outstanding
+	s.Outstanding, s.Rate = outstanding, r.rate
+	s.Unsent += scheduled - min(scheduled, r.total.entries)
 	s.Moved, s.MovesLeft, r.moves.Moved = r.moves.Moved, r.moves.MovesLeft, 0
 	s.Events = append(s.Events, r.events[r.reported:]...)
 	r.reported, r.lastTick = len(r.events), now
-	if s.Length == 0 && s.Operations == 0 && len(s.Errors) == 0 && len(s.Events) == 0 {
+	if s.Length == 0 && sum.entries+s.Unsent == 0 && len(s.Events) == 0 {
 		return s, false
 	}
 	r.seconds = append(r.seconds, s)
@@ -175,21 +175,35 @@ func use(h *histogram) histogram {
 	return *h
 }
 
-func (c *counts) add(s sample) {
-	switch {
-	case s.interrupted:
-		c.interrupted++
-	case s.code != 0:
-		use(&c.failed).record(s.latency)
-		addTo(&c.errors, s.code, 1)
-		addTo(&c.errorsByKind[s.kind], s.code, 1)
-	default:
-		use(&c.latency[s.kind]).record(s.latency)
-		use(&c.service[s.kind]).record(s.service)
-		c.userBytes += uint64(s.written)
-		if s.inWindow {
-			c.inWindow++
+func (c *counts) add(e *entry) {
+	c.entries++
+	if e.connecting > 0 {
+		use(&c.connecting).record(e.connecting)
+	}
+	if e.queued {
+		c.queued++
+	}
+	if e.exhausted {
+		c.exhausted++
+	}
+	switch e.fate {
+	case answered:
+		use(&c.latency[e.kind]).record(e.latency())
+		use(&c.service[e.kind]).record(e.ended.Sub(e.sent))
+		c.userBytes += uint64(e.written)
+	case failed:
+		use(&c.failed).record(e.latency())
+		if !e.silent {
+			use(&c.refused).record(e.latency())
 		}
+		addTo(&c.errors, e.code, 1)
+		addTo(&c.errorsByKind[e.kind], e.code, 1)
+	case waiting:
+		c.waiting++
+	case skipped:
+		c.skipped++
+	case withheld:
+		c.withheld++
 	}
 }
 
@@ -216,13 +230,18 @@ func (c *counts) merge(from *counts) {
 		}
 	}
 	mergeHistogram(&c.failed, from.failed)
+	mergeHistogram(&c.refused, from.refused)
+	mergeHistogram(&c.connecting, from.connecting)
 	mergeHistogram(&c.wakeLag, from.wakeLag)
 	for code, n := range from.errors {
 		addTo(&c.errors, code, n)
 	}
-	c.inWindow += from.inWindow
+	c.entries += from.entries
 	c.userBytes += from.userBytes
-	c.interrupted += from.interrupted
+	c.waiting += from.waiting
+	c.withheld += from.withheld
+	c.queued += from.queued
+	c.exhausted += from.exhausted
 	c.late += from.late
 	c.lateBlocked += from.lateBlocked
 	c.skipped += from.skipped
@@ -231,12 +250,14 @@ func (c *counts) merge(from *counts) {
 // reset sets all counts to zero, and keeps the memory of the histograms.
 func (c *counts) reset() {
 	old := *c
-	*c = counts{latency: old.latency, service: old.service, failed: old.failed, wakeLag: old.wakeLag}
+	*c = counts{latency: old.latency, service: old.service, failed: old.failed, refused: old.refused, connecting: old.connecting, wakeLag: old.wakeLag}
 	for k := range kindCount {
 		clearHistogram(c.latency[k])
 		clearHistogram(c.service[k])
 	}
 	clearHistogram(c.failed)
+	clearHistogram(c.refused)
+	clearHistogram(c.connecting)
 	clearHistogram(c.wakeLag)
 }
 
@@ -256,7 +277,7 @@ func (c *counts) all() histogram {
 }
 
 func (c *counts) second() Second {
-	s := Second{ByKind: make(map[string]uint64), Errors: byName(c.errors), Late: c.late, Skipped: c.skipped}
+	s := Second{ByKind: make(map[string]uint64), Errors: byName(c.errors), Late: c.late, Skipped: c.skipped, CutOff: c.waiting, Unsent: c.withheld}
 	for k := range kindCount {
 		if h := c.latency[k]; h.Histogram != nil && h.TotalCount() > 0 {
 			s.ByKind[k.String()] = uint64(h.TotalCount())

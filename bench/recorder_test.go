@@ -12,7 +12,7 @@ import (
 	"github.com/kringdb/kring/proto/kverr"
 )
 
-// TestRecorderLosesNothing closes seconds while many workers record. Every sample must be in exactly one second.
+// TestRecorderLosesNothing closes seconds while many workers record. Every operation must be in exactly one second.
 func TestRecorderLosesNothing(t *testing.T) {
 	r := newRecorder(time.Now())
 	const workers, each = 16, 5000
@@ -20,11 +20,11 @@ func TestRecorderLosesNothing(t *testing.T) {
 	for w := range workers {
 		group.Go(func() {
 			for i := range each {
-				s := sample{kind: Kind(i % int(kindCount)), latency: time.Duration(i) * time.Microsecond, inWindow: true}
+				e := entry{kind: Kind(i % int(kindCount)), ended: time.Time{}.Add(time.Duration(i) * time.Microsecond)}
 				if i%10 == 0 {
-					s.code = kverr.Busy
+					e.fate, e.code = failed, kverr.Busy
 				}
-				r.record(w, s)
+				r.record(w, &e)
 			}
 		})
 	}
@@ -32,7 +32,7 @@ func TestRecorderLosesNothing(t *testing.T) {
 	go func() { group.Wait(); close(done) }()
 	var ops, failed uint64
 	add := func() {
-		s, _ := r.tick(time.Now(), 0)
+		s, _ := r.tick(time.Now(), 0, 0)
 		ops += s.Operations
 		failed += s.Errors["busy"]
 	}
@@ -47,7 +47,7 @@ func TestRecorderLosesNothing(t *testing.T) {
 	assert.EqualValues(t, workers*each*9/10, ops)
 	assert.EqualValues(t, workers*each/10, failed)
 	assert.EqualValues(t, ops, r.total.all().TotalCount())
-	assert.EqualValues(t, ops, r.total.inWindow)
+	assert.EqualValues(t, workers*each, r.total.entries)
 	assert.EqualValues(t, failed, r.total.failed.TotalCount())
 }
 
@@ -104,7 +104,7 @@ func BenchmarkRecord(b *testing.B) {
 		next++
 		workers.Unlock()
 		for p.Next() {
-			r.record(worker, sample{kind: OpGet, latency: 100 * time.Microsecond, service: 90 * time.Microsecond})
+			r.record(worker, &entry{kind: OpGet, due: r.start, sent: r.start, ended: r.start.Add(100 * time.Microsecond)})
 		}
 	})
 }

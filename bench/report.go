@@ -51,15 +51,18 @@ func (p *Printer) Second(s Second) {
 		p.header = true
 		p.printf("%7s %9s %9s %9s %9s %9s  %s\n", "seconds", "ops/s", "p50", "p99", "p99.9", "max", "errors")
 	}
-	failed := formatErrors(s.Errors)
+	remarks := formatErrors(s.Errors)
 	if s.Skipped > 0 {
-		failed = fmt.Sprintf("%s; %s not sent: the target does not hold the rate", failed, formatCount(float64(s.Skipped)))
+		remarks += fmt.Sprintf("; %s not sent", formatCount(float64(s.Skipped)))
+	}
+	if s.Operations == 0 && s.Outstanding > 0 {
+		remarks += fmt.Sprintf("; %s waiting", formatCount(float64(s.Outstanding)))
 	}
 	if moves := s.movesText(); moves != "" {
-		failed += "   (" + moves + ")"
+		remarks += "   (" + moves + ")"
 	}
 	p.printf("%7.1f %9.0f %9s %9s %9s %9s  %s\n", s.At, s.PerSecond, formatMicros(s.P50), formatMicros(s.P99),
-		formatMicros(s.P999), formatMicros(s.Max), failed)
+		formatMicros(s.P999), formatMicros(s.Max), remarks)
 }
 
 // Summary prints the result.
@@ -72,7 +75,7 @@ func (p *Printer) Summary(r *Result) {
 func (p *Printer) Figures(r *Result) {
 	p.printf("\n%s: workload %s, %s", r.Target.Name, r.Settings.Workload, loopText(r.Settings))
 	if r.Settings.Keys > 0 {
-		p.printf(", %d keys %s, values of %s bytes", r.Settings.Keys, r.Settings.Distribution, r.Settings.ValueSizes)
+		p.printf(", %d keys %s, values of %s bytes, seed %d", r.Settings.Keys, r.Settings.Distribution, r.Settings.ValueSizes, r.Settings.Seed)
 	}
 	p.printf("\n%d operations in %.1f s: %.0f/s, %d failed (%s)", r.Operations, r.Elapsed, r.Throughput, r.Failed, formatErrors(r.Errors))
 	if r.CutOff > 0 {
@@ -81,10 +84,13 @@ func (p *Printer) Figures(r *Result) {
 	if r.Interrupted {
 		p.printf("; interrupted, these are the results so far")
 	}
+	if a := r.Account; a != nil {
+		p.printf("\n%d were due: %d answered, %d failed, %d still waiting, %d never sent", a.Due, a.Answered, a.Failed, a.Waiting, a.Unsent)
+	}
 	p.printf("\n\n%-16s %9s %9s %9s %9s %9s %9s %9s %9s\n", "", "count", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max")
 	for _, name := range slices.Sorted(maps.Keys(r.Kinds)) {
 		p.row(name+" latency", r.Kinds[name].Latency)
-		if r.Settings.Loop == "open" {
+		if r.Settings.Loop == "open" || r.Settings.Connections > 0 && r.Settings.Connections < r.Settings.Workers {
 			p.row(name+" service", r.Kinds[name].Service)
 		}
 	}
@@ -120,27 +126,43 @@ func (r *Result) Verdict() string {
 		reached = fmt.Sprintf("%s/s not held: %s", formatCount(r.Settings.Rate), reached+" reached")
 	}
 	text := fmt.Sprintf("%s, p99 %s, %s failed", reached, formatMicros(r.Latency.P99), formatCount(float64(r.Failed)))
+	if a := r.Account; a != nil && a.Hanging+a.Dropped > 0 {
+		text += "; " + a.missingText()
+	}
 	if r.Generator.Bottleneck {
 		text += "; the load generator was the bottleneck, so the target may hold more"
 	}
 	return text
 }
 
-// lastMoment bounds the time before the end of a run in which operations cannot be expected to finish.
-const lastMoment = 100 * time.Millisecond
-
-// Held reports whether an open loop reached its rate. It is true for a closed loop.
-//
-// Operations that are due within the usual latency of the end cannot finish in time. In a short run they are more than
-// the tolerance, so they do not count against the target.
-func (r *Result) Held() bool {
-	rate, due := r.Settings.Rate, float64(r.Generator.Scheduled)
-	if r.Throughput >= sweepHeld*rate {
-		return true
+// missingText names the operations that have neither an answer nor an error.
+func (a *Account) missingText() string {
+	var parts []string
+	if a.Hanging > 0 {
+		parts = append(parts, formatCount(float64(a.Hanging))+" hanging")
 	}
+	if a.Dropped > 0 {
+		parts = append(parts, formatCount(float64(a.Dropped))+" never sent")
+	}
+	return strings.Join(parts, ", ")
+}
+
+// Held reports whether an open loop reached its rate: see Account.Held. It is true for a closed loop.
+func (r *Result) Held() bool { return r.held(r.Settings.Rate) }
+
+func (r *Result) held(rate float64) bool {
+	switch {
+	case rate == 0:
+		return true
+	case r.Account != nil:
+		return r.Account.Held
+	}
+	// Earlier releases left the operations that were in progress at the end out of the throughput.
+	due := float64(r.Generator.Scheduled)
 	excused := math.Ceil(rate * min(r.Latency.P50/1e6, lastMoment.Seconds()))
 	inTime := r.Throughput * due / rate
-	return r.Operations > 0 && due > excused && float64(r.Failed) <= (1-sweepHeld)*due && inTime >= sweepHeld*(due-excused)
+	return r.Throughput >= heldShare*rate ||
+		r.Operations > 0 && due > excused && float64(r.Failed) <= (1-heldShare)*due && inTime >= heldShare*(due-excused)
 }
 
 // formatCount formats a whole number with separators.

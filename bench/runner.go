@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -97,7 +99,7 @@ func (c Config) Validate() error {
 	switch {
 	case c.Target == nil || c.Workload == nil:
 		return errors.New("a run needs a target and a workload")
-	case c.Pace.Rate < 0 || c.Pace.Rate > maxRate:
+	case !(c.Pace.Rate >= 0) || c.Pace.Rate > maxRate:
 		return fmt.Errorf("the rate is %g: it must be between 0 (closed loop) and %g operations a second", c.Pace.Rate, float64(maxRate))
 	case c.Pace.Workers < 0 || c.Pace.Workers > maxWorkers:
 		return fmt.Errorf("%d operations at a time: it must be between 1 and %d", c.Pace.Workers, maxWorkers)
@@ -123,15 +125,13 @@ func (c *Config) setDefaults() {
 type Runner struct {
 	config Config
 
-	begin    time.Time // of the warm-up
-	start    time.Time // of the measured part
-	end      time.Time // of the measured part; zero if none is planned
+	period
 	recorder *Recorder
 	meter    *meter         // nil if no process is measured
 	events   *eventFollower // nil if no events are recorded
 	silences *silenceWatch
 
-	succeeded   []uint64      // operations of the measured part, by worker; each worker writes its own when it ends
+	tallies     []tally       // by worker; each worker writes its own when it ends
 	claimed     atomic.Uint64 // number of claimed slots, or of operations in a closed loop
 	outstanding atomic.Int64
 	running     chan struct{} // closed when Run has set the fields above
@@ -143,7 +143,7 @@ func NewRunner(c Config) (*Runner, error) {
 		return nil, err
 	}
 	c.setDefaults()
-	return &Runner{config: c, running: make(chan struct{}), succeeded: make([]uint64, c.Pace.Workers)}, nil
+	return &Runner{config: c, running: make(chan struct{}), tallies: make([]tally, c.Pace.Workers)}, nil
 }
 
 // Mark adds an event to the timeline, with the current time. It waits until Run begins. Events after the end of the run
@@ -161,14 +161,15 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 		r.events = &eventFollower{source: r.config.Events}
 		r.events.begin(ctx)
 	}
-	r.silences = newSilenceWatch(r.config.Target)
-	r.begin = time.Now()
-	r.start = r.begin.Add(r.config.WarmUp)
-	if r.config.Duration > 0 {
-		r.end = r.start.Add(r.config.Duration)
+	if m, ok := r.config.Workload.(*Mix); ok {
+		r.config.Notes = slices.Concat(r.config.Notes, m.beginRun(ctx, r.config.Target))
 	}
+	r.silences = newSilenceWatch(r.config.Target)
+	r.period = newPeriod(time.Now(), r.config.WarmUp, r.config.Duration)
 	r.recorder = newRecorder(r.start)
-	r.recorder.log = r.config.Histograms
+	r.recorder.log, r.recorder.rate = r.config.Histograms, r.config.Pace.Rate
+	interruption := make(chan time.Time, 1)
+	unwatch := context.AfterFunc(ctx, func() { interruption <- time.Now() })
 	close(r.running)
 
 	var workers sync.WaitGroup
@@ -183,9 +184,55 @@ func (r *Runner) Run(ctx context.Context) (*Result, error) {
 		stopEvents = r.events.run(ctx, r.recorder)
 	}
 	usage, stopped := r.watch(ctx, done)
+	var cut time.Time
+	switch {
+	case !unwatch():
+		cut = <-interruption
+	case ctx.Err() != nil: // the workers have seen the end of ctx first
+		cut = stopped
+	}
 	stopEvents()
-	r.second(stopped)
-	return r.result(ctx, stopped, usage)
+	b := r.closeBooks(stopped, cut)
+	r.second(stopped, b.scheduled)
+	return r.result(b, stopped, usage)
+}
+
+// closeBooks collects what the workers know. stopped is the time when the last of them ended, and cut that of an interruption.
+func (r *Runner) closeBooks(stopped, cut time.Time) *books {
+	c := &r.config
+	b := &books{period: r.period, total: &r.recorder.total, rate: c.Pace.Rate, cut: cut, until: r.end}
+	for i := range r.tallies {
+		b.merge(&r.tallies[i])
+	}
+	switch {
+	case !cut.IsZero() && !r.over(cut):
+		b.until = cut
+	case c.Operations > 0 && r.claimed.Load() >= c.Operations && !r.over(stopped):
+		b.until, b.counted = stopped, true
+	}
+	if c.Pace.Open() && b.until.After(r.start) {
+		b.scheduled = r.slotsBefore(b.until) - r.slotsBefore(r.start)
+		b.lastSlots = r.slotsBefore(b.until) - r.slotsBefore(b.until.Add(-min(lastMoment, b.tolerance())))
+	}
+	return b
+}
+
+// due returns the time of slot n of an open loop.
+func (r *Runner) due(n uint64) time.Time {
+	const never = 1 << 62 // nanoseconds: the slots of a very low rate must not overflow
+	return r.begin.Add(time.Duration(min(math.Round(float64(n)/r.config.Pace.Rate*float64(time.Second)), never)))
+}
+
+// slotsBefore returns the number of slots of an open loop that are due before t.
+func (r *Runner) slotsBefore(t time.Time) uint64 {
+	n := uint64(max(0, t.Sub(r.begin).Seconds()*r.config.Pace.Rate-1)) // due decides at the border
+	for r.due(n).Before(t) {
+		n++
+	}
+	if r.config.Operations > 0 {
+		n = min(n, r.config.Operations)
+	}
+	return n
 }
 
 // watch closes a second every second until the workers are done. It returns the CPU use of the measured part, and its
@@ -208,7 +255,7 @@ func (r *Runner) watch(ctx context.Context, done <-chan struct{}) (usage, time.T
 	for {
 		select {
 		case now := <-ticker.C:
-			r.second(now)
+			r.second(now, 0)
 		case <-done:
 			after := readUsage()
 			stop()
@@ -217,211 +264,12 @@ func (r *Runner) watch(ctx context.Context, done <-chan struct{}) (usage, time.T
 	}
 }
 
-func (r *Runner) second(now time.Time) {
+func (r *Runner) second(now time.Time, scheduled uint64) {
 	for _, label := range r.silences.look() {
 		r.recorder.event(now, label)
 	}
-	s, some := r.recorder.tick(now, int(r.outstanding.Load()))
+	s, some := r.recorder.tick(now, int(r.outstanding.Load()), scheduled)
 	if some && r.config.OnSecond != nil {
 		r.config.OnSecond(s)
 	}
-}
-
-// work runs one worker, which claims slots until the run is over.
-func (r *Runner) work(ctx context.Context, worker int) {
-	w := &workerState{runner: r, id: worker, source: r.config.Workload.Source(worker), timer: time.NewTimer(time.Hour)}
-	w.finisher, _ = w.source.(Finisher)
-	defer w.timer.Stop()
-	defer func() { r.succeeded[worker] = w.succeeded }()
-	for ctx.Err() == nil {
-		n := r.claimed.Add(1) - 1
-		if r.config.Operations > 0 && n >= r.config.Operations {
-			return
-		}
-		intended, ok := w.await(ctx, n)
-		if !ok {
-			return
-		}
-		if intended.IsZero() {
-			continue
-		}
-		err := w.do(ctx, intended)
-		if err != nil && !r.config.Pace.Open() {
-			w.pause(ctx, err)
-		}
-	}
-}
-
-type workerState struct {
-	runner *Runner
-	id     int
-	source Source
-	// finisher is source if it implements Finisher, otherwise nil.
-	finisher  Finisher
-	timer     *time.Timer
-	op        Operation
-	buffer    []byte
-	succeeded uint64
-}
-
-// await waits until slot n is due, and returns its intended start. It returns false if the run is over, and a zero time
-// if the slot was skipped.
-func (w *workerState) await(ctx context.Context, n uint64) (time.Time, bool) {
-	r, now := w.runner, time.Now()
-	over := func(t time.Time) bool { return !r.end.IsZero() && !t.Before(r.end) }
-	if !r.config.Pace.Open() {
-		return now, !over(now)
-	}
-	intended := r.begin.Add(time.Duration(float64(n) / r.config.Pace.Rate * float64(time.Second)))
-	if over(intended) || over(now) {
-		return intended, false
-	}
-	measured := !intended.Before(r.start)
-	if wait := intended.Sub(now); wait > 0 {
-		if !w.sleep(ctx, wait) {
-			return intended, false
-		}
-		lag := time.Since(intended)
-		if measured {
-			r.recorder.waited(w.id, lag)
-			if lag > LateAfter {
-				r.recorder.slip(w.id, true, false, false)
-			}
-		}
-		return intended, true
-	}
-	lag := -intended.Sub(now)
-	if lag > r.config.Pace.MaxLag {
-		if measured {
-			r.recorder.slip(w.id, false, false, true)
-		}
-		return time.Time{}, true
-	}
-	if lag > LateAfter && measured {
-		// If all other workers are busy, the limit of operations in progress delayed this slot, not the generator.
-		blocked := int(r.outstanding.Load()) >= r.config.Pace.Workers-1
-		r.recorder.slip(w.id, true, blocked, false)
-	}
-	return intended, true
-}
-
-func (w *workerState) sleep(ctx context.Context, d time.Duration) bool {
-	w.timer.Reset(d)
-	select {
-	case <-w.timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
-func (w *workerState) pause(ctx context.Context, err error) {
-	e := kverr.As(err)
-	if e.Code != kverr.Busy && e.Code != kverr.Unavailable {
-		return
-	}
-	w.sleep(ctx, min(max(errorPause, e.RetryAfter), maxErrorPause))
-}
-
-// do carries out the next operation of the source, and records it.
-func (w *workerState) do(ctx context.Context, intended time.Time) error {
-	r := w.runner
-	w.source.Next(&w.op)
-	r.outstanding.Add(1)
-	start := time.Now()
-	if !r.config.Pace.Open() {
-		intended = start
-	}
-	value, version, err := w.call(ctx)
-	end := time.Now()
-	r.outstanding.Add(-1)
-	if w.finisher != nil {
-		w.finisher.Done(err)
-	}
-	inWindow := r.end.IsZero() || end.Before(r.end)
-	if err == nil && inWindow && !end.Before(r.start) {
-		w.succeeded++
-	}
-	if !intended.Before(r.start) {
-		r.recorder.record(w.id, sample{
-			kind: w.op.Kind, latency: end.Sub(intended), service: end.Sub(start), code: kverr.CodeOf(err),
-			interrupted: err != nil && ctx.Err() != nil && kverr.CodeOf(err) != kverr.Corrupt,
-			inWindow:    inWindow, written: w.written(),
-		})
-	}
-	if r.config.Observe != nil {
-		r.config.Observe(Observation{
-			Worker: w.id, Kind: w.op.Kind, Key: w.op.Key, Value: value, Version: version, Intended: intended,
-			Start: start, End: end, Err: err, Outcome: kverr.OutcomeOf(kverr.CodeOf(err)),
-		})
-	}
-	return err
-}
-
-// written returns the number of bytes of key and value in a write, and 0 for other operations.
-func (w *workerState) written() int {
-	if w.op.Value == nil {
-		return 0
-	}
-	bytes := len(w.op.Key) + len(w.op.Value)
-	for i := 1; i < len(w.op.Keys); i++ {
-		bytes += len(w.op.Keys[i]) + len(w.op.Values[i])
-	}
-	return bytes
-}
-
-// get reads the operation's key. It checks the value unless Config.Unverified is set.
-func (w *workerState) get(ctx context.Context) (Read, error) {
-	c := &w.runner.config
-	read, err := c.Target.Get(ctx, w.op.Key, w.buffer)
-	if cap(w.buffer) < len(read.Value) {
-		w.buffer = make([]byte, 0, 2*len(read.Value))
-	}
-	if err == nil && !c.Unverified {
-		err = c.Workload.Check(w.op.Key, read.Value)
-	}
-	return read, err
-}
-
-func (w *workerState) call(ctx context.Context) (value []byte, version uint64, err error) {
-	target, op := w.runner.config.Target, &w.op
-	switch op.Kind {
-	case OpGet:
-		read, err := w.get(ctx)
-		return read.Value, read.Version, err
-	case OpReadModifyWrite:
-		if _, err = w.get(ctx); err == nil {
-			version, err = target.Put(ctx, op.Key, op.Value)
-		}
-	case OpPut, OpInsert:
-		version, err = target.Put(ctx, op.Key, op.Value)
-	case OpDelete:
-		version, err = target.Delete(ctx, op.Key)
-	case OpCAS:
-		if version, err = target.CompareAndSwap(ctx, op.Key, op.Value, op.Version); err != nil {
-			version = kverr.As(err).Version
-		}
-	case OpIncr:
-		if t, ok := target.(Incrementer); ok {
-			_, version, err = t.Increment(ctx, op.Key, 1)
-			break
-		}
-		err = kverr.Newf(kverr.BadRequest, "target %q has no increments", target.Describe().Name)
-	case OpTransfer, OpPutAll:
-		err = w.transact(ctx)
-	case OpScan:
-		err = scan(ctx, target, op)
-	default:
-		err = kverr.Newf(kverr.BadRequest, "no target does %v", op.Kind)
-	}
-	return op.Value, version, err
-}
-
-func scan(ctx context.Context, target Target, op *Operation) error {
-	t, ok := target.(Scanner)
-	if !ok {
-		return kverr.Newf(kverr.BadRequest, "target %q cannot list keys", target.Describe().Name)
-	}
-	_, err := t.Scan(ctx, op.Key, op.Limit)
-	return err
 }

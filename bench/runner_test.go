@@ -170,8 +170,8 @@ func TestOverloadIsBoundedAndSaid(t *testing.T) {
 		assert.Greater(t, g.Unsent, uint64(500))
 		assert.InDelta(t, 500, float64(r.Operations), 20)
 		assert.LessOrEqual(t, r.Latency.Max, 1.11e6, "nothing older than MaxLag was sent")
-		assert.NotEmpty(t, g.Notes)
-		assert.False(t, g.Bottleneck)
+		assert.Contains(t, g.Notes[0], "need about 100 operations under way, and --outstanding allows 10")
+		assert.True(t, g.Bottleneck, "the target has no queue")
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/proto/kverr"
@@ -16,7 +17,7 @@ import (
 // Sweep searches for the knee of throughput against latency: the highest rate of an open loop that the target holds.
 //
 // The rate grows by the factor Growth until the target does not hold it. Then the gap is halved Refine times. A rate is
-// held if 98% of its operations succeed within the step and p99 is at most Limit. A rate that is not held gets a second step,
+// held if the Account of its step says so, and its p99 is at most Limit. A rate that is not held gets a second step,
 // because other programs may have disturbed the first. If the generator was the bottleneck at the rate that ended the sweep,
 // the knee is a lower bound, and the result says so.
 type Sweep struct {
@@ -35,9 +36,6 @@ type Sweep struct {
 	// measure runs one step. Tests replace it.
 	measure func(ctx context.Context, p Pace) (*Result, error)
 }
-
-// sweepHeld is the share of the operations of a step that must succeed in time.
-const sweepHeld = 0.98
 
 const (
 	defaultGrowth  = 1.5
@@ -146,11 +144,11 @@ func (s *Sweep) run(ctx context.Context, p Pace) (*Result, error) {
 func (s *Sweep) search(ctx context.Context, r *SweepResult) error {
 	rate := s.Pace.Rate
 	if rate == 0 {
-		closed, err := s.step(ctx, r, Pace{})
+		res, err := s.step(ctx, r, Pace{})
 		if err != nil {
 			return err
 		}
-		closed.Held, closed.Why = false, ""
+		closed := stepOf(0, res)
 		r.Closed = &closed
 		if rate = sweepFirst * closed.Throughput; rate == 0 {
 			return errors.New("a closed loop got no answer")
@@ -189,12 +187,11 @@ func (s *Sweep) overload(ctx context.Context, r *SweepResult, knee, missed float
 		p := s.Pace
 		p.Rate = min(min(times, s.Beyond)*knee, maxRate)
 		if p.Rate > missed {
-			step, err := s.step(ctx, r, p)
+			res, err := s.step(ctx, r, p)
 			if err != nil {
 				return err
 			}
-			step.judge(r.LimitP99)
-			s.report(r, step)
+			s.report(r, judgeStep(p.Rate, res, r.LimitP99))
 		}
 		if times >= s.Beyond || p.Rate == maxRate {
 			break
@@ -216,21 +213,21 @@ func (s *Sweep) add(ctx context.Context, r *SweepResult, rate float64) (SweepSte
 	p.Rate = rate
 	var step SweepStep
 	for range 2 {
-		var err error
-		if step, err = s.step(ctx, r, p); err != nil {
+		res, err := s.step(ctx, r, p)
+		if err != nil {
 			return step, err
 		}
 		if r.LimitP99 == 0 { // all other rates are compared with this one, so it gets two steps
 			again, err := s.step(ctx, r, p)
 			if err != nil {
-				return again, err
+				return step, err
 			}
-			if again.P99 < step.P99 {
-				step = again
+			if again.Latency.P99 < res.Latency.P99 {
+				res = again
 			}
-			r.LimitP99 = sweepTolerance * step.P99
+			r.LimitP99 = sweepTolerance * res.Latency.P99
 		}
-		step.judge(r.LimitP99)
+		step = judgeStep(rate, res, r.LimitP99)
 		if step.Held {
 			break
 		}
@@ -239,50 +236,67 @@ func (s *Sweep) add(ctx context.Context, r *SweepResult, rate float64) (SweepSte
 	return step, nil
 }
 
-func (s *Sweep) step(ctx context.Context, r *SweepResult, p Pace) (SweepStep, error) {
+func (s *Sweep) step(ctx context.Context, r *SweepResult, p Pace) (*Result, error) {
 	res, err := s.measure(ctx, p)
 	if err != nil {
-		return SweepStep{}, err
+		return nil, err
 	}
 	r.collect(res)
 	if err := ctx.Err(); err != nil { // an incomplete step says nothing
-		return SweepStep{}, fmt.Errorf("the sweep was cut short: %w", err)
+		return nil, fmt.Errorf("the sweep was cut short: %w", err)
 	}
 	// Above a rate that was measured, a step in which everything fails is a result.
 	if err := res.Err(); err != nil && (len(r.Steps) == 0 || res.Errors[kverr.Name(kverr.Corrupt)] > 0) {
-		return SweepStep{}, err
+		return nil, err
 	}
 	r.Target, r.Settings, r.Machine, r.Versions = res.Target, res.Settings, res.Machine, res.Versions
-	return SweepStep{
-		Rate: p.Rate, Throughput: res.Throughput, P50: res.Latency.P50, P99: res.Latency.P99, P999: res.Latency.P999, Failed: res.Failed,
-		Unsent: res.Generator.Skipped + res.Generator.Unsent, CPUShare: res.Generator.CPUShare, Bottleneck: res.Generator.Bottleneck,
-		Unknown: res.Errors[kverr.Name(kverr.OutcomeUnknown)],
-	}, nil
+	return res, nil
 }
 
-// collect adds the events and the new notes of a step.
+func stepOf(rate float64, res *Result) SweepStep {
+	return SweepStep{
+		Rate: rate, Throughput: res.Throughput, P50: res.Latency.P50, P99: res.Latency.P99, P999: res.Latency.P999, Failed: res.Failed,
+		Unsent: res.Generator.Skipped + res.Generator.Unsent, CPUShare: res.Generator.CPUShare, Bottleneck: res.Generator.Bottleneck,
+		Unknown: res.Errors[kverr.Name(kverr.OutcomeUnknown)],
+	}
+}
+
+// collect adds the events and the new notes of a step. If the generator has missed a rate, a note says why.
 func (r *SweepResult) collect(step *Result) {
 	for _, e := range step.Events {
 		r.Events = append(r.Events, Event{At: step.Started.Sub(r.Started).Seconds() + e.At, Label: e.Label})
 	}
-	for _, note := range step.Notes {
+	notes := step.Notes
+	if rate := step.Settings.Rate; step.Generator.Bottleneck && !step.Held() {
+		prefix := fmt.Sprintf("at %s/s, ", formatCount(rate))
+		if !slices.ContainsFunc(r.Notes, func(note string) bool { return strings.HasPrefix(note, prefix) }) {
+			notes = append(slices.Clone(notes), prefix+strings.Join(step.Generator.Notes, "; "))
+		}
+	}
+	for _, note := range notes {
 		if !slices.Contains(r.Notes, note) {
 			r.Notes = append(r.Notes, note)
 		}
 	}
 }
 
-func (s *SweepStep) judge(limit float64) {
-	missed := s.Throughput < sweepHeld*s.Rate || s.P99 > limit
-	switch {
-	case missed && s.Bottleneck:
+// judgeStep returns the step for the result of an open loop. limit is the highest allowed p99.
+func judgeStep(rate float64, res *Result, limit float64) SweepStep {
+	s := stepOf(rate, res)
+	p99, known := res.p99()
+	switch held := res.held(rate); {
+	case held && known && p99 <= limit:
+		s.Held = true
+	case s.Bottleneck:
 		s.Why = "the generator was the bottleneck"
-	case s.Throughput < sweepHeld*s.Rate:
-		s.Why = fmt.Sprintf("only %.0f%% succeeded in time", 100*s.Throughput/s.Rate)
-	case s.P99 > limit:
+	case !held:
+		s.Why = fmt.Sprintf("only %.0f%% succeeded in time", 100*min(s.Throughput/rate, heldShare))
+	case !known:
+		s.Why = "over 1% got no answer"
+	default:
 		s.Why = "p99 above " + formatMicros(limit)
 	}
-	s.Held = s.Why == ""
+	return s
 }
 
 // judge finds the knee in the sorted steps: the highest rate below the first one that was not held. It ignores higher

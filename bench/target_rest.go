@@ -27,7 +27,7 @@ type RESTConfig struct {
 	// Connections is the number of connections to each address, and so the maximum number of requests in progress
 	// there. Default 64.
 	Connections int
-	// Timeout bounds one request, including the wait while all connections are in use. The default of 10 s is longer than the gateway's
+	// Timeout bounds one request, and separately its wait for a connection. The default of 10 s is longer than the gateway's
 	// own timeout, so that the gateway can report the outcome.
 	Timeout time.Duration
 	// MaxValueBytes is the maximum size of an answer. Default 16 MiB + 64 KiB.

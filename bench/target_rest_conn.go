@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"sync"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -22,12 +23,17 @@ type restHost struct {
 	address  string // HOST:PORT to dial
 	name     []byte // of the Host header
 	config   RESTConfig
-	secure   *tls.Config    // nil: plain connections
-	token    string         // the value of the Authorization header
-	idle     chan *restConn // connected
+	secure   *tls.Config   // nil: plain connections
+	token    string        // the value of the Authorization header
+	idle     chan struct{} // has an element for each connection in open
 	unused   chan *restConn
 	dialing  chan struct{} // has an element for each exchange that may connect
 	silences silences
+
+	// open has the idle connections, with the last used one on top. If they were used in turn, the many that a stall has opened
+	// would each stay idle for maxIdle, and every request would connect again.
+	mu   sync.Mutex
+	open []*restConn
 }
 
 // restConn is one connection with the buffers of the request that uses it.
@@ -59,7 +65,7 @@ const (
 
 func newRESTHost(u *url.URL, c RESTConfig) *restHost {
 	h := &restHost{address: u.Host, name: []byte(u.Host), config: c}
-	h.idle, h.unused, h.dialing = make(chan *restConn, c.Connections), make(chan *restConn, c.Connections), make(chan struct{}, maxDialing)
+	h.idle, h.unused, h.dialing = make(chan struct{}, c.Connections), make(chan *restConn, c.Connections), make(chan struct{}, maxDialing)
 	port := "80"
 	if u.Scheme == "https" {
 		port, h.secure = "443", &tls.Config{MinVersion: tls.VersionTLS12}
@@ -83,8 +89,8 @@ func newRESTHost(u *url.URL, c RESTConfig) *restHost {
 func (h *restHost) close() {
 	for range h.config.Connections {
 		select {
-		case c := <-h.idle:
-			c.disconnect()
+		case <-h.idle:
+			h.takeIdle().disconnect()
 		case <-h.unused:
 		}
 	}
@@ -129,19 +135,22 @@ func (h *restHost) exchange(ctx context.Context, mutates bool, fill func(*restCo
 // use calls talk with one of the connections, under the timeout and ctx. talk returns an error if it got no answer. sent
 // says that bytes of its request may have left.
 func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (sent bool, err error)) error {
-	deadline := h.deadline(ctx)
-	c, err := h.acquire(ctx, deadline)
+	c, err := h.acquire(ctx)
 	if err != nil {
+		wireOf(ctx).unsent = true
 		return err
 	}
 	defer h.release(c)
-	if len(h.unused) > 0 { // any wait was for maxDialing, which the server must not be blamed for
-		deadline = h.deadline(ctx)
-	}
+	deadline := h.deadline(ctx) // the server gets the whole timeout, however long the request has waited here
 	dials := c.net == nil
 	sent, err := false, h.connect(ctx, c, deadline)
 	if dials {
 		<-h.dialing
+	}
+	if errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.EADDRNOTAVAIL) {
+		w := wireOf(ctx)
+		w.unsent, w.exhausted = true, true
+		return kverr.Newf(kverr.Unavailable, "this machine cannot open another connection: %v", err)
 	}
 	if err == nil {
 		sent, err = c.talk(ctx, deadline, talk)
@@ -153,6 +162,7 @@ func (h *restHost) use(ctx context.Context, mutates bool, talk func(*restConn) (
 	c.disconnect()
 	if ctx.Err() == nil {
 		h.silences.note(err)
+		wireOf(ctx).silent = true
 	}
 	return lost(ctx, err, mutates && sent)
 }
@@ -167,16 +177,19 @@ func (h *restHost) deadline(ctx context.Context) time.Time {
 
 // acquire waits for a connection, and prefers an open one. If one is idle already, acquire takes it without setting a timer.
 // With a connection that is not open, the caller has a place in dialing.
-func (h *restHost) acquire(ctx context.Context, deadline time.Time) (*restConn, error) {
+func (h *restHost) acquire(ctx context.Context) (*restConn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, kverr.As(err)
 	}
 	select {
-	case c := <-h.idle:
-		return c, nil
+	case <-h.idle:
+		return h.takeIdle(), nil
 	default:
 	}
-	timer := time.NewTimer(time.Until(deadline))
+	w := wireOf(ctx)
+	w.queued = w.queued || len(h.unused) == 0
+	defer w.waitedSince(time.Now())
+	timer := time.NewTimer(time.Until(h.deadline(ctx)))
 	defer timer.Stop()
 	dialing, unused := h.dialing, (chan *restConn)(nil)
 	var c *restConn
@@ -187,7 +200,8 @@ func (h *restHost) acquire(ctx context.Context, deadline time.Time) (*restConn, 
 			dialing, unused = nil, h.unused
 		case c = <-unused:
 			return c, nil
-		case c = <-h.idle:
+		case <-h.idle:
+			c = h.takeIdle()
 		case <-ctx.Done():
 			err = kverr.As(ctx.Err())
 		case <-timer.C:
@@ -200,6 +214,15 @@ func (h *restHost) acquire(ctx context.Context, deadline time.Time) (*restConn, 
 	return c, err
 }
 
+// takeIdle returns the last used connection. The caller has taken an element from idle.
+func (h *restHost) takeIdle() *restConn {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c := h.open[len(h.open)-1]
+	h.open = h.open[:len(h.open)-1]
+	return c
+}
+
 func (h *restHost) release(c *restConn) {
 	if cap(c.response.Body()) > keepBodyBytes {
 		c.response = fasthttp.Response{}
@@ -207,9 +230,12 @@ func (h *restHost) release(c *restConn) {
 	c.request.ResetBody() // the body is the caller's memory
 	if c.net == nil {
 		h.unused <- c
-	} else {
-		h.idle <- c
+		return
 	}
+	h.mu.Lock()
+	h.open = append(h.open, c)
+	h.mu.Unlock()
+	h.idle <- struct{}{}
 }
 
 func (h *restHost) connect(ctx context.Context, c *restConn, deadline time.Time) error {
@@ -221,6 +247,7 @@ func (h *restHost) connect(ctx context.Context, c *restConn, deadline time.Time)
 	if c.net != nil {
 		return nil
 	}
+	defer wireOf(ctx).waitedSince(time.Now())
 	dialing, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
 	conn, err := dial(dialing, h.address)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -11,13 +12,13 @@ import (
 
 // Thresholds are the limits that a run must meet. The zero value has none.
 type Thresholds struct {
-	MaxP99    time.Duration // of all successful operations, from the intended start; 0: no limit
+	MaxP99    time.Duration // of Account.P99; 0: no limit
 	MaxFailed FailureLimit
 	// MinRate is the lowest throughput, in operations a second. An open loop that holds this rate meets it, too.
 	MinRate float64
 }
 
-// FailureLimit is a number or a percentage of failed operations. The zero value is no limit.
+// FailureLimit is a number or a percentage of operations that fail, hang or are never sent. The zero value is no limit.
 type FailureLimit struct {
 	set, percent bool
 	most         float64
@@ -44,12 +45,7 @@ type Threshold struct {
 func (t Thresholds) judge(r *Result) []Threshold {
 	var all []Threshold
 	if t.MaxP99 > 0 {
-		p99 := time.Duration(r.Latency.P99 * 1e3).Round(time.Microsecond)
-		text := fmt.Sprintf("p99 %v, at most %v allowed", p99, t.MaxP99)
-		if r.Operations == 0 {
-			text = "no p99, because no operation succeeded"
-		}
-		all = append(all, Threshold{Name: "max_p99", Met: r.Operations > 0 && p99 <= t.MaxP99, Text: text})
+		all = append(all, t.judgeP99(r))
 	}
 	if t.MaxFailed.set {
 		all = append(all, t.MaxFailed.judge(r))
@@ -57,12 +53,30 @@ func (t Thresholds) judge(r *Result) []Threshold {
 	if t.MinRate > 0 {
 		all = append(all, t.judgeRate(r))
 	}
-	// A part of the planned run proves nothing. A run without a duration always ends by an interruption.
-	if len(all) > 0 && r.Interrupted && r.Settings.Duration > 0 {
-		text := fmt.Sprintf("interrupted after %.1f s of %g s", r.Elapsed, r.Settings.Duration)
-		all = append(all, Threshold{Name: "complete", Text: text})
+	// A part of the planned run proves nothing. A run without a duration always ends by an interruption, and must not end in an outage.
+	switch {
+	case len(all) == 0:
+	case r.Interrupted && r.Settings.Duration > 0:
+		all = append(all, Threshold{Name: "complete", Text: fmt.Sprintf("interrupted after %.1f s of %g s", r.Elapsed, r.Settings.Duration)})
+	case r.Account.Outage > 0:
+		all = append(all, Threshold{Name: "complete", Text: fmt.Sprintf("interrupted after %.1f s without an answer", r.Account.Outage)})
 	}
 	return all
+}
+
+func (t Thresholds) judgeP99(r *Result) Threshold {
+	us, known := r.p99()
+	p99 := time.Duration(us * 1e3).Round(time.Microsecond)
+	text := fmt.Sprintf("p99 %v, at most %v allowed", p99, t.MaxP99)
+	switch {
+	case r.Operations == 0:
+		text = "no p99, because no operation succeeded"
+	case !known:
+		text = fmt.Sprintf("no p99, because %d of %d operations got no answer", r.Account.Unanswered, r.Account.Due)
+	case us > r.Latency.P99:
+		text = fmt.Sprintf("p99 %v with the operations that did not succeed, at most %v allowed", p99, t.MaxP99)
+	}
+	return Threshold{Name: "max_p99", Met: known && p99 <= t.MaxP99, Text: text}
 }
 
 func (t Thresholds) judgeRate(r *Result) Threshold {
@@ -76,20 +90,28 @@ func (t Thresholds) judgeRate(r *Result) Threshold {
 }
 
 func (l FailureLimit) judge(r *Result) Threshold {
-	failed := float64(r.Failed)
-	if !l.percent {
-		return Threshold{Name: "max_failed", Met: failed <= l.most, Text: fmt.Sprintf("%d failed, at most %.0f allowed", r.Failed, l.most)}
+	lost, what := float64(r.lost()), "failed"
+	if r.lost() > r.Failed {
+		what = fmt.Sprintf("failed or missing (%s)", r.Account.missingText())
 	}
-	all := max(1, failed+float64(r.Operations))
-	text := fmt.Sprintf("%.3g%% failed, at most %g%% allowed", 100*failed/all, l.most)
-	return Threshold{Name: "max_failed", Met: 100*failed <= l.most*all, Text: text}
+	all := lost + float64(r.Operations)
+	switch {
+	case all == 0:
+		return Threshold{Name: "max_failed", Text: "no operation has ended"}
+	case l.percent:
+		return Threshold{Name: "max_failed", Met: 100*lost <= l.most*all, Text: fmt.Sprintf("%.3g%% %s, at most %g%% allowed", 100*lost/all, what, l.most)}
+	}
+	return Threshold{Name: "max_failed", Met: lost <= l.most, Text: fmt.Sprintf("%.0f %s, at most %.0f allowed", lost, what, l.most)}
 }
 
 // Missed returns an error that names the thresholds which the run has missed, or nil.
 func (r *Result) Missed() error { return missedOf(r.Thresholds, r.Generator.Bottleneck) }
 
 // Missed returns an error if the knee is below Thresholds.MinRate, which is the only threshold of a sweep.
-func (r *SweepResult) Missed() error { return missedOf(r.Thresholds, false) }
+func (r *SweepResult) Missed() error {
+	first := slices.IndexFunc(r.Steps, func(s SweepStep) bool { return !s.Held })
+	return missedOf(r.Thresholds, first >= 0 && r.Steps[first].Bottleneck)
+}
 
 func missedOf(all []Threshold, bottleneck bool) error {
 	var missed []string

@@ -70,6 +70,7 @@ type Mix struct {
 	shares  []share
 	keys    *inserts
 	counter atomic.Uint64 // for written values; unique in the run
+	runs    atomic.Uint64 // that have begun
 }
 
 // share is the part of a workload that belongs to one kind of operation. The parts of a workload add up to 1.
@@ -185,7 +186,7 @@ func (m *Mix) has(kind Kind) bool {
 
 // Range returns the keys of the workload, including those that it has begun to insert.
 func (m *Mix) Range() KeyRange {
-	return KeyRange{Prefix: m.Keys.Prefix, Count: m.keys.end(), Counters: m.has(OpIncr), Empty: m.Sizes.Least() == 0}
+	return KeyRange{Prefix: m.Keys.Prefix, Count: m.keys.key(m.keys.end()), Counters: m.has(OpIncr), Empty: m.Sizes.Least() == 0}
 }
 
 // Verifies reports whether Check can detect a wrong value.
@@ -200,13 +201,14 @@ func (m *Mix) Check(key, value []byte) error {
 	return err
 }
 
-// Source implements Workload.
+// Source implements Workload. Each further run of m gets other operations, so that it does not read what the last one has cached.
 func (m *Mix) Source(worker int) Source {
 	c, err := newChooser(m.Distribution, m.Hot, m.keys)
 	if err != nil {
 		panic("bench: a Mix that NewMix did not check: " + err.Error())
 	}
-	return &mixSource{mix: m, chooser: c, random: rand.New(rand.NewPCG(m.Seed, uint64(worker)))}
+	stream := (max(m.runs.Load(), 1)-1)*maxWorkers + uint64(worker)
+	return &mixSource{mix: m, chooser: c, random: rand.New(rand.NewPCG(m.Seed, stream))}
 }
 
 type mixSource struct {
@@ -230,6 +232,7 @@ func (s *mixSource) Next(op *Operation) {
 	} else {
 		number = s.chooser.next(s.random)
 	}
+	number = s.mix.keys.key(number)
 	s.key = s.mix.Keys.Append(s.key[:0], number)
 	*op = Operation{Kind: kind, Key: s.key}
 	switch kind {

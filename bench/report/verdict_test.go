@@ -10,13 +10,13 @@ import (
 
 func TestPageHasTheVerdict(t *testing.T) {
 	r := sample(t)
-	r.Settings.Loop, r.Settings.Rate, r.Settings.Duration, r.Throughput = "open", 1000, 3600, 1000
+	r.Settings.Loop, r.Settings.Rate, r.Settings.Duration, r.Account.Held = "open", 1000, 3600, true
 	page := write(t, Document{Result: r})
 	assert.Contains(t, page, "1,000/s held")
 	assert.Contains(t, page, `class="verdict"`)
 	assert.NotContains(t, page, "interrupted")
 
-	r.Throughput, r.Interrupted, r.Elapsed, r.Notes = 500, true, 100, []string{"events are missing"}
+	r.Account.Held, r.Interrupted, r.Elapsed, r.Notes = false, true, 100, []string{"events are missing"}
 	r.Thresholds = []bench.Threshold{{Text: "3 failed, at most 0 allowed"}}
 	page = write(t, Document{Result: r})
 	for _, want := range []string{

@@ -30,6 +30,7 @@ func newAuditWrite() *cobra.Command {
 		Example: "  kring bench audit write --keys 100000 --acks acks.txt",
 		Args:    cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			target.callers = workers
 			return target.with(cmd, func(ctx context.Context, t bench.Target) (err error) {
 				acks, err := bench.CreateAcks(file, settings)
 				if err != nil {
@@ -72,6 +73,7 @@ func newAuditVerify() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			target.callers = workers
 			return target.with(cmd, func(ctx context.Context, t bench.Target) error {
 				audit := bench.Audit{Target: t, Acks: acks, Workers: workers, Attempts: attempts}
 				audit.OnSecond = benchProgress(cmd, acks.Settings.Count)

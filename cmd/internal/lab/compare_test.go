@@ -63,7 +63,7 @@ func TestBenchCompareWritesBetweenItsLines(t *testing.T) {
 	}
 	require.NoError(t, os.WriteFile(f.markdown, []byte("before\n"+experiment.ComparePlace.Begin()+"\nold\n"+experiment.ComparePlace.End()+"\nafter\n"), 0o600))
 	for range 2 {
-		require.NoError(t, f.save(cmd, &experiment.Compare{Rounds: 7}, true))
+		saveExperiment(t, &f, cmd, &experiment.Compare{Rounds: 7}, true)
 		text, err := os.ReadFile(f.markdown)
 		require.NoError(t, err)
 		assert.Regexp(t, "(?s)^before\n"+experiment.ComparePlace.Begin()+"\n\nTaken on .*\n\n"+experiment.ComparePlace.End()+"\nafter\n$", string(text))

@@ -91,10 +91,18 @@ func TestWhatIsIncompleteIsKept(t *testing.T) {
 	}
 	cmd := &cobra.Command{}
 	cmd.SetOut(io.Discard)
-	require.NoError(t, f.save(cmd, r, false))
+	saveExperiment(t, &f, cmd, r, false)
 	assert.Equal(t, before, read(f.markdown))
 	assert.Contains(t, read(f.json), `"incomplete": "1 of 2 points"`)
 	assert.Contains(t, read(f.html), "1 of 2 points")
-	require.NoError(t, f.save(cmd, r, true))
+	saveExperiment(t, &f, cmd, r, true)
 	assert.NotContains(t, read(f.markdown), "old")
+}
+
+func saveExperiment(t *testing.T, f *experimentFlags, cmd *cobra.Command, r experimentReport, complete bool) {
+	t.Helper()
+	out, err := f.open(cmd)
+	require.NoError(t, err)
+	require.NoError(t, f.save(out, r, complete))
+	require.NoError(t, out.close())
 }

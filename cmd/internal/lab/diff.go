@@ -18,12 +18,12 @@ import (
 )
 
 const diffHelp = `Compare runs after a change with runs before it, figure by figure: the ratio of the geometric means, and the interval in which
-it lies with a confidence of 95% (Welch's, on the logarithms). It ends with 1 if a figure is worse by more than --bound and
-the interval excludes that nothing has changed.
+it lies (Student's, on the logarithms). All intervals hold together with a confidence of 95%. The command exits with 1 if a figure
+is worse by more than --bound and its interval excludes that nothing has changed. So equal sets fail at most once in twenty.
 
 Repeats make the interval: 'kring bench run --repeat 5 --json a.json' keeps five runs in one file, and each side may be
-several files, with commas between. With a single run on a side there is no interval, and the ratio alone decides, which
-chance may have made. Take repeats of both sides in turns, on one machine that does nothing else.
+several files, with commas between. Take repeats of both sides in turns, on one machine that does nothing else. With a single
+run on each side, the variation of its seconds stands in for repeats. If they are fewer than three, the ratio alone decides.
 
 Runs that were not asked for the same are refused.`
 

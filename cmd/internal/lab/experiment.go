@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -86,10 +85,12 @@ type experimentReport interface {
 // inScratch calls measure, whose clusters use a directory of their own. Then it prints the tables and writes the files
 // that the flags request. A report that measure returns with an error is incomplete: the files receive it, but the page
 // does not.
-func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure func(ctx context.Context, dir string) (experimentReport, error)) error {
-	if err := errors.Join(f.page().check("markdown"), checkWritable("json", f.json), checkWritable("html", f.html)); err != nil {
+func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure func(ctx context.Context, dir string) (experimentReport, error)) (err error) {
+	out, err := f.open(cmd)
+	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, out.close()) }()
 	ctx, stop := service.UntilSignal(cmd.Context())
 	defer stop()
 	return inScratch(ctx, f.dir, name, func(dir string) error {
@@ -97,23 +98,39 @@ func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure fun
 		if r == nil {
 			return err
 		}
-		return errors.Join(err, f.save(cmd, r, err == nil))
+		return errors.Join(err, f.save(out, r, err == nil))
 	})
 }
 
-func (f *experimentFlags) save(cmd *cobra.Command, r experimentReport, complete bool) error {
-	failures := []error{r.WriteText(cmd.OutOrStdout())}
-	if f.json != "" {
-		var data bytes.Buffer
-		failures = append(failures, r.WriteJSON(&data), os.WriteFile(f.json, data.Bytes(), 0o600))
+// experimentOutput holds the open files of an experiment. json and html are nil unless they were requested.
+type experimentOutput struct {
+	outputFiles
+	json, html io.Writer
+}
+
+func (f *experimentFlags) open(cmd *cobra.Command) (*experimentOutput, error) {
+	out := &experimentOutput{outputFiles: outputFiles{cmd: cmd}}
+	var jsonErr, htmlErr error
+	out.json, jsonErr = out.open("json", f.json)
+	out.html, htmlErr = out.open("html", f.html)
+	if err := errors.Join(f.page().check("markdown"), jsonErr, htmlErr); err != nil {
+		return nil, errors.Join(err, out.close())
 	}
-	if paged, there := r.(interface{ Page() report.Document }); there && f.html != "" {
-		failures = append(failures, writePage(f.html, paged.Page()))
+	return out, nil
+}
+
+func (f *experimentFlags) save(out *experimentOutput, r experimentReport, complete bool) error {
+	failures := []error{r.WriteText(out.text())}
+	if out.json != nil {
+		failures = append(failures, r.WriteJSON(out.json))
+	}
+	if paged, there := r.(interface{ Page() report.Document }); there && out.html != nil {
+		failures = append(failures, paged.Page().Write(out.html))
 	}
 	if !complete {
 		return errors.Join(failures...)
 	}
 	var page bytes.Buffer
-	failures = append(failures, r.WriteMarkdown(&page, f.command(cmd)), f.page().update(page.String()))
+	failures = append(failures, r.WriteMarkdown(&page, f.command(out.cmd)), f.page().update(page.String()))
 	return errors.Join(failures...)
 }

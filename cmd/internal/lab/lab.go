@@ -2,6 +2,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -46,6 +47,12 @@ const (
 	targetRedis  = "redis"
 )
 
+const (
+	defaultCallers     = 64   // of a closed loop, and of the check and the load of keys
+	defaultOutstanding = 1024 // of an open loop
+	maxCallers         = 1 << 16
+)
+
 // Targets returns the values of --target.
 func Targets() []string { return []string{targetREST, targetClient, targetRedis} }
 
@@ -62,6 +69,7 @@ type targetFlags struct {
 	coordinators []string
 	zone         string
 	connections  int
+	callers      int // operations that the command has under way at most
 	timeout      time.Duration
 	ca, token    string // files
 }
@@ -71,13 +79,13 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "gateways, used in turn; redis: redis://HOST:PORT or rediss://HOST:PORT")
 	cmd.Flags().StringSliceVar(&f.coordinators, "coordinators", nil, "client: the coordinators' gRPC addresses, as kring dev prints them")
 	cmd.Flags().StringVar(&f.zone, "zone", "", "client: read from copies in this zone, as a gateway with --zone does")
-	cmd.Flags().IntVar(&f.connections, "connections", 64, "rest, redis: connections to each gateway")
+	cmd.Flags().IntVar(&f.connections, "connections", 0, "rest, redis: connections to each gateway at most (one for each operation under way unless given)")
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "of one request")
 	cli.SecretFlags(cmd, &f.ca, &f.token)
 }
 
 func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
-	if f.timeout <= 0 || f.connections <= 0 {
+	if f.timeout <= 0 || f.connections < 0 {
 		return nil, exit.Usagef("--timeout and --connections must be above 0")
 	}
 	_ = spawn.Batch() // a refusal only makes servers on this machine slower
@@ -91,7 +99,8 @@ func (f *targetFlags) open(ctx context.Context) (bench.Target, error) {
 		if err != nil {
 			return nil, exit.With(exit.Usage, err)
 		}
-		config := bench.RESTConfig{Connections: f.connections, Timeout: f.timeout, TLS: secure, Token: options.Token}
+		connections := cmp.Or(f.connections, min(max(f.callers, defaultCallers), maxCallers))
+		config := bench.RESTConfig{Connections: connections, Timeout: f.timeout, TLS: secure, Token: options.Token}
 		if f.kind == targetRedis {
 			config.Addresses = f.redisURLs()
 			t, err := bench.NewRedis(config)

@@ -54,7 +54,7 @@ func newLoad() *cobra.Command {
 			if keys.Count == 0 || config.Rate < 0 || config.Workers < 1 || config.Attempts < 1 {
 				return exit.Usagef("--keys, --workers and --attempts must be 1 or more, --rate 0 or more")
 			}
-			config.Keys, config.Seed = keys.Keys, keys.seed
+			config.Keys, config.Seed, target.callers = keys.Keys, keys.seed, config.Workers
 			return target.with(cmd, func(ctx context.Context, t bench.Target) error {
 				config.Target = t
 				text := cmd.OutOrStdout()

@@ -49,19 +49,3 @@ func (p markdownPage) update(text string) error {
 	}
 	return os.WriteFile(p.path, []byte(updated), 0o600) // an existing file keeps its mode
 }
-
-// checkWritable returns an error if the file of a flag cannot be written. It runs before the measurement, and keeps the
-// file's content.
-func checkWritable(flag, path string) error {
-	if path == "" {
-		return nil
-	}
-	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, pageMode)
-	if err == nil {
-		err = file.Close()
-	}
-	if err != nil {
-		return exit.Usagef("the file for --%s: %w", flag, err)
-	}
-	return nil
-}

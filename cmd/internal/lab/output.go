@@ -2,7 +2,6 @@ package lab
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/report"
 	"github.com/kringdb/kring/cmd/internal/cli"
-	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
 // benchOutputs holds the flags that select where the figures of a run go.
@@ -40,19 +38,16 @@ type benchOutput struct {
 	csv        *bench.CSV
 	histograms *bench.HistogramLog
 	json, html io.Writer
-	files      []*os.File
+	files      outputFiles
 }
 
-// open opens the files before the measurement, so that a wrong path costs no run. If quiet is set, the figures of each
-// second are not printed.
+// open opens the files. If quiet is set, the figures of each second are not printed.
 func (f *benchOutputs) open(cmd *cobra.Command, quiet bool) (*benchOutput, error) {
-	o := &benchOutput{text: cmd.OutOrStdout(), quiet: quiet}
+	o := &benchOutput{files: outputFiles{cmd: cmd}, quiet: quiet}
 	if err := o.create(f); err != nil {
-		return nil, errors.Join(exit.With(exit.Usage, err), o.close())
+		return nil, errors.Join(err, o.close())
 	}
-	if f.json == "-" {
-		o.json, o.text = cmd.OutOrStdout(), cmd.ErrOrStderr()
-	}
+	o.text = o.files.text()
 	o.printer = bench.NewPrinter(o.text)
 	if width := terminalWidth(o.text); width > 0 && !f.lines && !quiet {
 		o.live = bench.NewLive(o.text, "kring bench", width)
@@ -65,16 +60,11 @@ func (o *benchOutput) create(f *benchOutputs) error {
 	for _, file := range []struct {
 		flag, path string
 		to         *io.Writer
-	}{{"--json", f.json, &o.json}, {"--html", f.html, &o.html}, {"--csv", f.csv, &csv}, {"--hlog", f.histograms, &histograms}} {
-		if file.path == "" || file.path == "-" && file.flag == "--json" {
-			continue
+	}{{"json", f.json, &o.json}, {"html", f.html, &o.html}, {"csv", f.csv, &csv}, {"hlog", f.histograms, &histograms}} {
+		var err error
+		if *file.to, err = o.files.open(file.flag, file.path); err != nil {
+			return err
 		}
-		opened, err := os.OpenFile(file.path, os.O_CREATE|os.O_WRONLY, 0o644)
-		if err != nil {
-			return fmt.Errorf("the file for %s: %w", file.flag, err)
-		}
-		o.files = append(o.files, opened)
-		*file.to = &replaced{file: opened}
 	}
 	if csv != nil {
 		o.csv = bench.NewCSV(csv)
@@ -83,22 +73,6 @@ func (o *benchOutput) create(f *benchOutputs) error {
 		o.histograms = bench.NewHistogramLog(histograms)
 	}
 	return nil
-}
-
-// replaced truncates its file at the first write. So a run that fails before it has a result keeps the older one.
-type replaced struct {
-	file  *os.File
-	begun bool
-}
-
-func (r *replaced) Write(p []byte) (int, error) {
-	if !r.begun {
-		if err := r.file.Truncate(0); err != nil {
-			return 0, err
-		}
-		r.begun = true
-	}
-	return r.file.Write(p)
 }
 
 // attach sends the figures of each second of a run to o.
@@ -145,10 +119,7 @@ func (o *benchOutput) close() error {
 	if o.histograms != nil {
 		failures = append(failures, o.histograms.Err())
 	}
-	for _, file := range o.files {
-		failures = append(failures, file.Close())
-	}
-	return errors.Join(failures...)
+	return errors.Join(append(failures, o.files.close())...)
 }
 
 // terminalWidth returns the width of the terminal w in characters. It returns 0 if w is no terminal, or one that cannot

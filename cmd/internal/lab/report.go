@@ -2,7 +2,9 @@ package lab
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -37,25 +39,16 @@ func newReport() *cobra.Command {
 			if err := page.Write(&b); err != nil {
 				return exit.Usagef("%s: %w", args[0], err)
 			}
-			if path == "" {
-				_, err := b.WriteTo(cmd.OutOrStdout())
-				return err
+			files := outputFiles{cmd: cmd}
+			to, err := files.open("html", cmp.Or(path, "-"))
+			if err == nil {
+				_, err = b.WriteTo(to)
 			}
-			return os.WriteFile(path, b.Bytes(), pageMode) //nolint:gosec // results are for others to read
+			return errors.Join(err, files.close())
 		},
 	}
 	cmd.Flags().StringVar(&path, "html", "", "the file to write (standard output unless given)")
 	return cmd
-}
-
-const pageMode = 0o644
-
-func writePage(path string, page report.Document) error {
-	var b bytes.Buffer
-	if err := page.Write(&b); err != nil {
-		return err
-	}
-	return os.WriteFile(path, b.Bytes(), pageMode) //nolint:gosec // results are for others to read
 }
 
 func runPage(r *bench.Result) report.Document {

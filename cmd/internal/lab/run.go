@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -46,11 +47,12 @@ Keys: the run first loads the keys that the workload reads, if they are missing.
 program, it stops and changes nothing. At the end it names the keys that it leaves; --clean removes them. Every value carries
 a checksum. A value that is read back wrong counts as the error "corrupt", and the command exits with 1.
 
-Thresholds: if the run misses --max-p99, --max-failed or --min-rate, the command exits with 1. So does a run with
-thresholds that is interrupted before its --duration ends. Without thresholds, a slow run exits with 0.
+Thresholds: if the run misses --max-p99, --max-failed or --min-rate, the command exits with 1. Operations that hang or are
+never sent count against them. A run with thresholds also fails if it is interrupted before its --duration ends, or in an
+outage. Without thresholds, a slow run exits with 0.
 
 --sweep runs one open loop after the other, faster each time, until p99 or the throughput says that the rate is not held;
-then it halves the gap to find the knee. If the generator was what gave up, it says so: the knee is then a lower bound.
+then it halves the gap to find the knee, the highest rate that is held. If the generator was the limit, the knee is a lower bound.
 --sweep-beyond 3 continues up to three times the knee, and --html plots what succeeds against what is offered.
 
 Zones: name one gateway of each zone in --addr. Requests use them in turn, and the summary has each zone's share of near reads.
@@ -107,6 +109,8 @@ func newRun() *cobra.Command {
 	f.target.register(cmd)
 	flags := cmd.Flags()
 	f.keys.register(cmd)
+	seed := flags.Lookup("seed")
+	seed.DefValue, seed.Usage = "0", seed.Usage+" (a new one unless given)"
 	flags.StringVar(&f.workload, "workload", "a", strings.Join(bench.WorkloadNames(), ", "))
 	flags.StringVar(&f.reads, "reads", "", "instead of --workload: this share of reads, such as 80%; the rest are updates")
 	flags.StringVar(&f.distribution, "distribution", "", "of keys: uniform, zipfian, latest, hotspot (the workload's own unless given)")
@@ -115,7 +119,7 @@ func newRun() *cobra.Command {
 	flags.Float64Var(&f.pace.Rate, "rate", 0, "open loop: operations a second")
 	f.sweep.register(cmd)
 	flags.IntVar(&f.closed, "closed", 0, "closed loop: workers (64 if neither this nor --rate is given)")
-	flags.IntVar(&f.outstanding, "outstanding", 1024, "open loop: operations under way at most")
+	flags.IntVar(&f.outstanding, "outstanding", defaultOutstanding, "open loop: operations under way at most")
 	flags.DurationVar(&f.pace.MaxLag, "max-lag", 10*time.Second, "open loop: operations that are later than this are skipped")
 	flags.DurationVar(&f.warmUp, "warm-up", 0, "load before the measured part")
 	flags.DurationVar(&f.duration, "duration", 10*time.Second, "of the measured part; 0: until interrupted")
@@ -165,13 +169,16 @@ func (f *runFlags) check(cmd *cobra.Command) error {
 	return nil
 }
 
-func (f *runFlags) run(cmd *cobra.Command) error {
+func (f *runFlags) run(cmd *cobra.Command) (err error) {
 	if err := f.check(cmd); err != nil {
 		return err
 	}
 	thresholds, err := f.thresholds.parse(f.pace.Rate, f.sweep.on)
 	if err != nil {
 		return err
+	}
+	if !cmd.Flags().Changed("seed") { // otherwise this command would read the keys that the last one has brought into the caches
+		f.keys.seed = 1 + uint64(rand.Uint32())
 	}
 	workload, err := f.newWorkload()
 	if err != nil {
@@ -188,7 +195,13 @@ func (f *runFlags) run(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	return f.target.with(cmd, func(ctx context.Context, target bench.Target) (err error) {
+	f.target.callers = f.pace.Workers
+	out, err := f.outputs.open(cmd, f.quiet || f.sweep.on)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, out.close()) }()
+	return f.target.with(cmd, func(ctx context.Context, target bench.Target) error {
 		config := bench.Config{
 			Target: target, Workload: workload, Pace: f.pace, WarmUp: f.warmUp, Duration: f.duration, Unverified: f.unverified,
 			Processes: processes, Thresholds: thresholds,
@@ -199,11 +212,6 @@ func (f *runFlags) run(cmd *cobra.Command) error {
 		if err := f.sweep.check(config); err != nil {
 			return err
 		}
-		out, err := f.outputs.open(cmd, f.quiet || f.sweep.on)
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, out.close()) }()
 		keys := runKeys{flags: f, cmd: cmd, target: target, mix: workload, text: out.text}
 		if err := keys.prepare(ctx); err != nil {
 			if ctx.Err() != nil {

@@ -130,7 +130,7 @@ const scenarioTimeout = 10 * time.Second
 
 func runScenario(ctx context.Context, s *scenarios.Scenario, cluster *scenarioCluster, out *benchOutput) (err error) {
 	open := func() (*bench.REST, error) {
-		return bench.NewREST(bench.RESTConfig{Addresses: cluster.addresses(), Connections: 256, Timeout: scenarioTimeout})
+		return bench.NewREST(bench.RESTConfig{Addresses: cluster.addresses(), Connections: defaultOutstanding, Timeout: scenarioTimeout})
 	}
 	target, err := open()
 	if err != nil {

@@ -23,8 +23,8 @@ type sweepFlags struct {
 
 func (f *sweepFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVar(&f.on, "sweep", false, "find the knee: open loops of --duration each at rising rates, from --rate on "+
-		"(unless given, a tenth of what a closed loop reaches)")
+	flags.BoolVar(&f.on, "sweep", false, "find the knee, the highest rate that is held: open loops of --duration each at rising rates, "+
+		"from --rate on (unless given, a tenth of what a closed loop reaches)")
 	flags.Float64Var(&f.growth, "sweep-growth", 1.5, "sweep: each rate is so many times the last")
 	flags.Float64Var(&f.beyond, "sweep-beyond", 0, "sweep: continue into overload, up to so many times the knee")
 	flags.IntVar(&f.refine, "sweep-refine", 3, "sweep: how often the gap around the knee is halved; 0: never")
@@ -44,6 +44,7 @@ func (f *sweepFlags) check(c bench.Config) error {
 
 // run carries out the sweep. It prints the result except for the verdict, which it returns.
 func (f *sweepFlags) run(ctx context.Context, c bench.Config, out *benchOutput, quiet bool) (verdict string, err error) {
+	out.attach(&c)
 	s := bench.Sweep{Config: c, Growth: f.growth, Refine: f.refine, Limit: f.limit, Beyond: f.beyond}
 	if s.Refine == 0 {
 		s.Refine = -1
