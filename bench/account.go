@@ -20,7 +20,7 @@ type Account struct {
 	Behind uint64 `json:"behind"`
 	// Hanging counts the Waiting that had waited a second longer than the median latency.
 	Hanging uint64 `json:"hanging"`
-	// Dropped counts the Unsent, except for those that became due in the last moment.
+	// Dropped counts the Unsent, except for a backlog that began in the last moment.
 	Dropped uint64 `json:"dropped"`
 	// Unanswered counts the Hanging, the Dropped, and the Failed that timed out or lost their connection.
 	Unanswered uint64 `json:"unanswered"`
@@ -117,7 +117,7 @@ func (t *tally) add(p *period, e *entry) {
 	}
 	// A run cannot tell a latency above half its length from an outage.
 	if since := e.due.Sub(p.start); since >= 0 && since < openingParts*p.part && (p.end.IsZero() || latency <= p.end.Sub(p.start)/2) {
-		t.opening[since/p.part] = max(t.opening[since/p.part], latency)
+		t.opening[since/p.part] = max(t.opening[since/p.part], latency-e.connecting) // only the first operations connect
 	}
 }
 
@@ -163,7 +163,10 @@ func (b *books) settle() (a *Account, rate float64) {
 	b.usual = min(slices.Max(b.opening[:parts]), b.length()/2)
 	a = &Account{Answered: uint64(answers.count()), Failed: uint64(t.failed.count()), Waiting: t.waiting}
 	left := b.left()
-	a.Unsent, a.Dropped = t.skipped+t.withheld+left, t.skipped+left-min(left, b.lastSlots)
+	a.Unsent, a.Dropped = t.skipped+t.withheld+left, t.skipped
+	if left > b.lastSlots {
+		a.Dropped += left
+	}
 	a.Due = a.Answered + a.Failed + a.Waiting + a.Unsent
 
 	timed := histogram{} // all operations but the Unanswered

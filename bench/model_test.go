@@ -233,11 +233,12 @@ func (w *world) truth(all []request) (t truth) {
 func (w *world) verdicts(all []request, t truth, blur float64) map[string]bool {
 	blurred := func(d time.Duration) time.Duration { return time.Duration(blur * float64(d)) }
 	hangs, last := blurred(quantile(t.latencies, 0.5))+time.Second, w.until()-min(100*time.Millisecond, (w.until()-w.warmUp)/50)
+	backlog := slices.ContainsFunc(all, func(q request) bool { return !q.sent && !q.skipped && q.due >= w.warmUp && q.due < last })
 	var times []time.Duration
 	lost := 0
 	for _, q := range all {
 		switch {
-		case q.due < w.warmUp, !q.sent && !q.skipped && q.due >= last:
+		case q.due < w.warmUp, !q.sent && !q.skipped && !backlog:
 		case !q.sent, q.end >= w.stop && w.stop-q.due > hangs, q.end < w.stop && q.code == kverr.Deadline:
 			times, lost = append(times, never), lost+1
 		case q.end < w.stop && q.code != 0:
