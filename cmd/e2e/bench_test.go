@@ -3,6 +3,7 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
@@ -154,6 +156,13 @@ func TestBenchRunOwnsItsKeys(t *testing.T) {
 		out, code = run(flags + " --clean")
 		require.Equal(t, exit.OK, code, out)
 	}
+	inserted := 0
+	for range 2 {
+		var r bench.Result
+		require.NoError(t, json.Unmarshal([]byte(d.ok(t, strings.Fields("bench run --keys 50 --workload d --key-prefix new --rate 200 --duration 500ms --seed 1 --json -")...)), &r))
+		inserted += int(r.Kinds["insert"].Latency.Count)
+	}
+	assert.Contains(t, d.ok(t, "bench", "clean", "--key-prefix", "new"), fmt.Sprintf("removed %d keys", 50+inserted), "each run inserts keys of its own")
 	_, code = run("--keys 1000000")
 	assert.Equal(t, exit.Usage, code, "a key of the application is in the range")
 	assert.Equal(t, "removed 0 keys; kept 1 key with a value that kring bench did not write\n", d.ok(t, "bench", "clean", "--quiet"))
