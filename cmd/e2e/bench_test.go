@@ -132,6 +132,7 @@ func TestBenchCost(t *testing.T) {
 // TestBenchRunOwnsItsKeys runs on a new cluster, beside keys of an application.
 func TestBenchRunOwnsItsKeys(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	d := startDev(t, "--nodes", "1")
 	theirs := []string{"user000000000007x", "user000000999999", "user42", "users/1"}
 	for _, key := range theirs {

@@ -112,6 +112,7 @@ func (d *devRun) pidOf(t *testing.T, id string) int {
 // TestDevSettingsAndOrders checks in both modes that the flags reach the gateway, and who may give orders.
 func TestDevSettingsAndOrders(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	for _, processes := range []string{"--processes=false", "--processes"} {
 		t.Run(processes, func(t *testing.T) {
 			data := filepath.Join(t.TempDir(), "cluster")

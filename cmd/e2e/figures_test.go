@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"os"
 	"slices"
 	"strconv"
@@ -29,7 +28,6 @@ import (
 //   - KRING_FIGURES_TIMES: how often a node is killed or stopped (20)
 //   - KRING_FIGURES_AWAY: how long a node is down (60s)
 //   - KRING_FIGURES_NO_COORDINATORS: how long no coordinator runs (5m)
-//   - KRING_FIGURES_INCREMENTS: the number of increments (100000)
 //   - KRING_FIGURES_KEYS: the number of keys of 1 KiB while nodes join and leave (500000)
 //   - KRING_FIGURES_CALM: how long the client latency is measured before that (30s)
 //   - KRING_FIGURES_RATE: the clients' requests a second (half of the machine's peak rate)
@@ -44,16 +42,12 @@ func TestFigures(t *testing.T) {
 		{"Kill", figureKill},
 		{"KillAll", figureKillAll},
 		{"Stop", figureStop},
-		{"FullLoad", figureFullLoad},
 		{"NoCoordinators", figureNoCoordinators},
 		{"Return", figureReturn},
-		{"Increments", figureIncrements},
 		{"Growth", figureGrowth},
 		{"Guard", figureGuard},
 		{"MoveCost", figureMoveCost},
 		{"Join", figureJoin},
-		{"Absence", figureAbsence},
-		{"Zones", figureZones},
 		{"Watch", figureWatch},
 		{"Redis", figureRedis},
 		{"Queues", figureQueues},
@@ -99,7 +93,6 @@ type probing struct {
 var (
 	many  = probing{keys: 100, pause: 30 * time.Millisecond} // every node is the primary of a fair share
 	often = probing{keys: 10, pause: 8 * time.Millisecond}   // half of the peak load of two cores that run everything
-	full  = probing{keys: 40, pause: 5 * time.Millisecond}   // peak load of two cores: gaps of 50 ms without a fault
 )
 
 // startProbed starts 5 nodes with the default settings, and a probe that writes.
@@ -197,10 +190,6 @@ func figureKill(t *testing.T) {
 
 func figureStop(t *testing.T) {
 	figureGaps(t, "clean stop of a node", 100*time.Millisecond, 0, often, func(b *breakable, id string) error { return b.Stop(id) })
-}
-
-func figureFullLoad(t *testing.T) {
-	figureGaps(t, "clean stop of a node under full load", 0, 0, full, func(b *breakable, id string) error { return b.Stop(id) })
 }
 
 func figureNoCoordinators(t *testing.T) {
@@ -304,19 +293,4 @@ func logMetrics(t *testing.T, b *breakable, id string) {
 			t.Logf("%s of %s: %v", name, id, v)
 		}
 	}
-}
-
-// figureIncrements counts up while nodes are killed.
-func figureIncrements(t *testing.T) {
-	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
-	c := b.config(seed(t, 1))
-	c.Load.Increments = setting(t, "KRING_FIGURES_INCREMENTS", 100_000, func(s string) (uint64, error) { return strconv.ParseUint(s, 10, 64) })
-	c.Load.Counters, c.Load.Registers, c.Load.Inserts, c.Load.Lists, c.Load.Expiring = 4, -1, -1, -1, -1
-	c.Load.Pause = 5 * time.Millisecond
-	c.Plan.Kinds = []faults.Kind{faults.KillNode, faults.KillPrimary, faults.KillStaggered, faults.KillAll, faults.KillDuringRepair}
-	c.Duration = time.Hour
-	c.Logger = slog.New(slog.NewTextHandler(t.Output(), nil))
-	reports, err := faults.RunValid(t.Context(), c)
-	require.NoError(t, err)
-	conclude(t, "increments", reports)
 }

@@ -146,6 +146,7 @@ func TestJobsBesideAFullDisk(t *testing.T) {
 }
 
 func TestPrimariesStayInTheirZone(t *testing.T) {
+	t.Parallel()
 	b := startFour(t, isolation{zones: map[string]string{"n1": "a", "n2": "b", "n3": "c", "n4": "a"}})
 	code, out := b.kring(t, "primaries", "x")
 	require.NotZero(t, code)

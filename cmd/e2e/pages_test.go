@@ -21,6 +21,7 @@ import (
 // A new one belongs in this test.
 func TestPagesAreNoKeys(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	ports, err := freeport.Find(1)
 	require.NoError(t, err)
 	address, ctx := fmt.Sprint("127.0.0.1:", ports[0]), t.Context()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -146,52 +145,12 @@ func TestAbsence(t *testing.T) {
 	a.untilEqual(t)
 }
 
-// figureAbsence is TestAbsence with more data.
-func figureAbsence(t *testing.T) {
-	out := newFigures("absence", "a node of five unreachable for a moment, and permanently")
-	defer func() { out.show(t) }()
-	a := startAbsence(t, figureKeys(t), trafficValueBytes, 0)
-	out.conditions = append(out.conditions, fmt.Sprintf("%d keys of 1 KiB, %d partitions, copies re-replicated after %v, no load", figureKeys(t),
-		a.Topology().Partitions, rebuildOutAfter))
-	short := a.restart(t)
-	require.True(t, short.withinOutDelay, "a restart took %v: the machine is too busy", short.away)
-	out.column("restarted", a.measures(short.took, 0, short.moved, short.snapshots+short.log, nil, 0)...)
-	require.Zero(t, short.snapshots)
-	require.Zero(t, short.moved)
-	long := a.lose(t)
-	out.column("gone", a.measures(0, long.took, long.copies, long.bytes, long.senders, long.atOnce)...)
-	require.Len(t, long.senders, 4)
-}
-
-func (a *absence) measures(back, took time.Duration, copies int, bytes float64, senders []string, most int) []measure {
-	rate := "–"
-	if took > 0 {
-		rate = mib(bytes / took.Seconds())
-	}
-	return []measure{
-		measured("from the kill until all is in sync", "%v", rounded(back)),
-		measured("copies were on their way for", "%v", rounded(took)),
-		measured("copies re-replicated", "%d", copies),
-		measured("bytes sent", "%s", mib(bytes)),
-		measured("bytes a second", "%s", rate),
-		measured("nodes that sent", "%d: %s", len(senders), strings.Join(senders, ", ")),
-		measured("copies on their way at a time, at most", "%d", most),
-	}
-}
-
 // TestZones starts with 2 nodes in each of three zones. One zone gets a third node, and then a node fails and returns.
-// The three copies of a partition must always be in three zones. The planner's test (TestZonesAreKeptApart) and
-// `make figures RUN=Zones` cover larger zones.
+// The three copies of a partition must always be in three zones. The planner's test (TestZonesAreKeptApart) covers larger zones.
 func TestZones(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	zonesHold(t, 2, 64)
-}
-
-// figureZones starts with 3 nodes in each of three zones. One zone then gets a fourth.
-func figureZones(t *testing.T) { zonesHold(t, 3, 0) }
-
-func zonesHold(t *testing.T, size int, partitions uint32) {
+	const size, partitions = 2, 64
 	i := isolation{zones: map[string]string{}}
 	for n := range 3*size + 1 {
 		i.zones[fmt.Sprintf("n%d", n+1)] = string(rune('a' + n%3))

@@ -29,6 +29,7 @@ func requirePong(t *testing.T, address string) {
 }
 
 func TestEveryGatewayHasARedisPort(t *testing.T) {
+	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 2, Partitions: 4, Redis: true, RedisKeyOrder: true})
 	require.Len(t, f.redis, 2)
 	for _, address := range f.redis {
@@ -37,6 +38,7 @@ func TestEveryGatewayHasARedisPort(t *testing.T) {
 }
 
 func TestDevOpensARedisPort(t *testing.T) {
+	t.Parallel()
 	ports, err := freeport.Find(1)
 	require.NoError(t, err)
 	port := strconv.Itoa(ports[0])

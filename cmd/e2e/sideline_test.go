@@ -16,6 +16,7 @@ import (
 // TestSideline follows an operator who sidelines a node and loses another one. The result depends on no latency.
 func TestSideline(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "cluster")
 	d := startDev(t, "--data", data)
 	node := func(id int) api.Node { return decoded[api.Members](t, d.ok(t, "members", "-o", "json")).Nodes[id-1] }

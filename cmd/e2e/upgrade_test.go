@@ -1,8 +1,7 @@
 package e2e
 
 import (
-	"errors"
-	"net/http"
+	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
@@ -119,10 +118,12 @@ func testUpgrade(t *testing.T, commit string) {
 	require.Equal(t, level.Newest, level.Level)
 	u.awaitTransaction(t, "a", "b")
 	u.awaitNearReads(t, 0, func(i int) {
-		_, err := u.get(t.Context(), 0, keyOf(i))
-		if problem, ok := errors.AsType[*rest.Problem](err); !ok || problem.Status != http.StatusNotFound {
-			require.NoError(t, err)
-		}
+		key := fmt.Append(nil, "near/", i)
+		_, err := u.rest[0].Put(t.Context(), key, key, rest.PutOptions{})
+		require.NoError(t, err)
+		value, err := u.get(t.Context(), 0, key)
+		require.NoError(t, err)
+		require.Equal(t, key, value)
 	})
 	for _, id := range []string{"n1", "c1"} {
 		u.refuses(t, id)
