@@ -251,7 +251,11 @@ func leastOf(runs int, f func()) cost {
 // record adds a row to the table of plans in bench/results/scale.md.
 func (c cost) record(t *testing.T, name, copies string) {
 	t.Helper()
+	met := "-" // the first layout happens once
+	if copies != "" {
+		met = sheet.Met(c.cpu < scaleGoal)
+	}
 	sheet.New("scale", "plan after", "ms", "ms of CPU", "allocations", "MiB allocated", "copies to make", "goal met").Row(t, name,
 		fmt.Sprintf("%.1f", c.wall.Seconds()*1e3), fmt.Sprintf("%.1f", c.cpu.Seconds()*1e3), fmt.Sprint(c.mallocs),
-		fmt.Sprintf("%.1f", float64(c.bytes)/(1<<20)), copies, sheet.Met(c.cpu < scaleGoal))
+		fmt.Sprintf("%.1f", float64(c.bytes)/(1<<20)), copies, met)
 }
