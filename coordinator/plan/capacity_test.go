@@ -18,6 +18,7 @@ type growth struct {
 	partitions uint32
 	load       float64 // part of the nodes' time, in the smaller one of the two clusters
 	link       float64 // bytes a second to each new node; 0: any number
+	empty      bool    // the partitions have nearly no data
 	dies       bool    // the nodes that leave have failed
 }
 
@@ -34,6 +35,9 @@ type growthResult struct {
 // run runs the growth, for at most ten minutes. off, unless nil, switches a mechanism off.
 func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
 	w := newBusyWorld(t, g.from, g.partitions, g.load*min(float64(g.to)/float64(g.from), 1))
+	if g.empty {
+		w.capacity.copyBytes = 1 << 10
+	}
 	if off != nil {
 		off(w)
 	}
@@ -83,10 +87,10 @@ var narrow = growth{from: 5, to: 6, partitions: 64, load: 0.3, link: 3 << 20}
 // Without load, these changes take 6 s (3 to 6), 9 s (3 to 4), 20 s (6 to 3), 8 s (a loss) and 52 s (the narrow link).
 func TestBusyClusterChanges(t *testing.T) {
 	for g, most := range map[growth]time.Duration{
-		{from: 3, to: 6, partitions: 64, load: 0.5}:                20 * time.Second,
+		{from: 3, to: 6, partitions: 64, load: 0.5}:                30 * time.Second,
 		{from: 3, to: 6, partitions: 64, load: 0.85}:               35 * time.Second,
 		{from: 3, to: 6, partitions: 64, load: 0.98}:               60 * time.Second,
-		{from: 3, to: 6, partitions: 512, load: 0.8}:               35 * time.Second,
+		{from: 3, to: 6, partitions: 512, load: 0.8}:               45 * time.Second,
 		{from: 3, to: 4, partitions: 64, load: 0.8}:                35 * time.Second,
 		{from: 6, to: 3, partitions: 64, load: 0.7}:                75 * time.Second,
 		{from: 6, to: 5, partitions: 64, load: 0.7, dies: true}:    25 * time.Second,
@@ -105,7 +109,7 @@ func TestBusyClusterChanges(t *testing.T) {
 func TestOverloadedClusterGetsItsCure(t *testing.T) {
 	r := growth{from: 3, to: 6, partitions: 64, load: 1.3}.run(t, nil)
 	require.Positive(t, r.before.failed)
-	require.Less(t, r.during.seconds, 20.0)
+	require.Less(t, r.during.seconds, 30.0)
 	require.Zero(t, r.after.failed)
 }
 
@@ -124,7 +128,7 @@ func TestAblationsOfMoves(t *testing.T) {
 		harm func(growthResult) float64
 	}{
 		"few moves at once":       {narrow, input(func(in *Input) { in.HasClients = false }), p99},
-		"batches of small copies": {growth{from: 3, to: 4, partitions: 512, load: 0.3}, input(func(in *Input) { in.Measured = nil }), took},
+		"batches of small copies": {growth{from: 3, to: 6, partitions: 512, load: 0.3, empty: true}, input(func(in *Input) { in.Measured = nil }), took},
 		"gathered decisions":      {small, func(w *world) { w.capacity.ungathered = true }, p99},
 		"the throttled rate":      {narrow, limits(func(l *kringv1.TransferLimits) { l.BytesPerSecond = state.DefaultNodeBytesPerSecond }), p99},
 		"the joiner's places":     {growth{from: 5, to: 6, partitions: 512, load: 0.3, link: 3 << 20}, limits(func(l *kringv1.TransferLimits) { l.Transfers = 64 }), p99},

@@ -191,9 +191,9 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 	return rereplications, needs
 }
 
-// While clients send requests, the throttle's share is also the part of a node's time for moves, within these bounds.
-// Re-replications get twice the part.
-const leastTime, mostTime = 0.25, 0.5
+// While clients send requests, moves get timePermille of a node's time, and re-replications twice that. With half of the time, a join
+// doubles the p99.
+const timePermille = 333
 
 // olderNodesApartMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
 const olderNodesApartMicros = 16_000
@@ -222,9 +222,7 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	if m.throttle.watching {
 		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
 		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
-		limits.TimePermille = uint32(1000 * min(max(moves, leastTime), mostTime))
-		limits.RepairTimePermille = uint32(2000 * min(max(repairs, leastTime), mostTime))
-		limits.FetchesApartMicros = olderNodesApartMicros
+		limits.TimePermille, limits.RepairTimePermille, limits.FetchesApartMicros = timePermille, 2*timePermille, olderNodesApartMicros
 	}
 	return limits
 }

@@ -113,7 +113,7 @@ func TestLimits(t *testing.T) {
 	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.BytesPerSecond)
 	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.RepairBytesPerSecond)
 	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
-	require.Equal(t, []uint32{500, 1000}, []uint32{l.TimePermille, l.RepairTimePermille})
+	require.Equal(t, []uint32{333, 666}, []uint32{l.TimePermille, l.RepairTimePermille})
 	require.Equal(t, []uint32{0}, l.Repairs)
 	require.Empty(t, m.Limits(other).Repairs, "partition 1 has three living copies")
 
@@ -121,7 +121,6 @@ func TestLimits(t *testing.T) {
 	l = m.Limits(other)
 	require.InDelta(t, state.DefaultNodeBytesPerSecond*throttleFloor, float64(l.BytesPerSecond), 2)
 	require.EqualValues(t, state.DefaultRepairFloorBytesPerSecond, l.RepairBytesPerSecond)
-	require.Equal(t, []uint32{250, 500}, []uint32{l.TimePermille, l.RepairTimePermille}, "the floor")
 	var r kringv1.GetRebalanceResponse
 	m.Report(&r, now)
 	require.InEpsilon(t, throttleFloor, r.GuardShare, 1e-6)

@@ -25,8 +25,8 @@ const (
 	throttleLeast     = 20 * time.Millisecond
 
 	// The latency of busy nodes comes from the clients' own load, and often only the moves can end that. So their share stays at
-	// throttleBusyFloor or above, until a p99 of throttleDanger shows that requests may soon fail. With this part of a node's time, moves
-	// take about 2.5 times as long as without load. A threshold that an operator has set holds on busy nodes too.
+	// throttleBusyFloor or above, until a p99 of throttleDanger shows that requests may soon fail. A
+	// threshold that an operator has set holds on busy nodes too.
 	throttleBusyFloor = 0.4
 	throttleDanger    = 500 * time.Millisecond
 
