@@ -166,7 +166,7 @@ func (l *Remaining) reweighs(op *kringv1.Operation) int {
 
 // Done reports whether op is certainly complete.
 func (l *Remaining) Done(op *kringv1.Operation) bool {
-	if l.Of(op).Copies > 0 || l.unplanned(op) != "" {
+	if l.Of(op).Copies > 0 || l.unplanned(op) != "" || l.hasSideMoves(op) {
 		return false
 	}
 	switch {
@@ -192,19 +192,7 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	if state.Ended(op) {
 		return p
 	}
-	s := l.Of(op)
-	moved := op.GetMoved()
-	if l.predates(op) && (s.Copies == 0 || l.Bytes == nil) {
-		s.Copies = cmp.Or(s.Copies, op.GetCopiesTotal()-min(op.GetCopiesTotal(), moved.GetCopies()))
-		s.Bytes = op.GetBytesTotal() - min(op.GetBytesTotal(), moved.GetBytes())
-	}
-	total := s
-	if op.GetKind() == state.OpJoin {
-		s, total = l.ofJoin(op, s)
-	} else if s.Copies == 0 && l.unplanned(op) != "" {
-		s.Copies = uint32(l.target(ring.NodeID(op.GetNodeId())).Off)
-		total = s
-	}
+	s, total := l.figures(op)
 	hindered := l.unplanned(op) != ""
 	if !hindered || s.moving > 0 {
 		s.PerSecond = l.rateOf(op, s)
@@ -217,8 +205,7 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 	if shown.GetMessage() == "" {
 		shown.Message = l.waits(op, s)
 	}
-	// Plans change, so raise the total to at least the remaining work.
-	shown.CopiesTotal, shown.BytesTotal = max(shown.GetCopiesTotal(), total.Copies), max(shown.GetBytesTotal(), total.Bytes)
+	shown.CopiesTotal, shown.BytesTotal = total.Copies, total.Bytes
 	p.Operation = shown
 	return p
 }
@@ -270,6 +257,9 @@ func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
 		return "waits: moves are paused (kring rebalance resume)"
 	}
 	why := l.unplanned(op)
+	if why != "" && !l.stalls(op) && l.joinsWithOthers(op) {
+		return "" // the change as a whole makes progress
+	}
 	if why == "" && s.Copies > 0 {
 		why = cmp.Or(l.pausedBy(op), l.obstacle(op))
 	}

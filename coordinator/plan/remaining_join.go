@@ -9,26 +9,42 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// ofJoin returns the remaining work of a join, and its total. planned is its part of the plan.
+// ofJoin returns the remaining work of a join, and its total. planned and all are the results of account.
 //
-// A join stores no total: that is the node's copies plus the planned ones. But a plan that is hindered lacks moves
-// (hindrance.go). Then the total is the last one that this leader has told, or else the node's fair share.
-func (l *Remaining) ofJoin(op *kringv1.Operation, planned Share) (left, total Share) {
+// A join stores no total, and a plan that is hindered lacks moves (hindrance.go). Then the total is the last one that this leader
+// has told, or else the node's fair share.
+func (l *Remaining) ofJoin(op *kringv1.Operation, planned, all Share) (left, total Share) {
 	node := ring.NodeID(op.GetNodeId())
-	held := l.heldBy(node)
-	total = Share{Copies: held.Copies + planned.Copies, Bytes: held.Bytes + planned.Bytes}
-	hindered := l.unplanned(op) != ""
+	if op.GetMoved() == nil { // below ring.OperationsLevel, only the node's copies show what has moved
+		held := l.heldBy(node)
+		all = Share{Copies: held.Copies + planned.Copies, Bytes: held.Bytes + planned.Bytes}
+	}
+	if off := l.target(node).Off - len(l.later); off > 0 && l.unplanned(op) != "" && l.cannotReceive(node) == "" {
+		// A partition takes part in one move at a time, so the plan may leave the node short. The next plan has these copies.
+		short := Share{Copies: uint32(off), Bytes: uint64(off) * l.meanBytes()}
+		planned.Copies, planned.Bytes = planned.Copies+short.Copies, planned.Bytes+short.Bytes
+		all.Copies, all.Bytes = all.Copies+short.Copies, all.Bytes+short.Bytes
+	}
+	all = all.atLeast(planned)
+	hindered := l.stalls(op)
 	if !hindered && (planned.Copies > 0 || l.settled) {
-		l.Pace.keepJoin(op.GetId(), total, l.Control.Open)
-		return planned, total
+		l.Pace.keepJoin(op.GetId(), all, l.Control.Open)
+		return planned, all
 	}
 	known := l.Pace.join(op.GetId())
-	if known.Copies == 0 && (hindered || l.predates(op)) {
+	if known.Copies == 0 && (hindered && (all.Copies == 0 || l.awayMember() != "") || l.predates(op)) {
 		known = l.fairShare(node)
 	}
-	total = Share{Copies: max(total.Copies, known.Copies), Bytes: max(total.Bytes, known.Bytes)}
-	planned.Copies, planned.Bytes = total.Copies-held.Copies, total.Bytes-held.Bytes
+	total = all.atLeast(known)
+	planned.Copies, planned.Bytes = planned.Copies+total.Copies-all.Copies, planned.Bytes+total.Bytes-all.Bytes
 	return planned, total
+}
+
+// joinsWithOthers reports whether op is a join, and another node that joins is receiving copies.
+func (l *Remaining) joinsWithOthers(op *kringv1.Operation) bool {
+	return op.GetKind() == state.OpJoin && slices.ContainsFunc(l.Control.Open, func(other *kringv1.Operation) bool {
+		return other.GetKind() == state.OpJoin && l.Of(other).moving > 0
+	})
 }
 
 // heldBy returns the in-sync copies of a node. It uses only the partition map, so the next leader returns the same.
@@ -45,7 +61,7 @@ func (l *Remaining) heldBy(node ring.NodeID) (held Share) {
 }
 
 // fairShare returns the copies of a node by its weight, beside the nodes that are up.
-func (l *Remaining) fairShare(node ring.NodeID) (share Share) {
+func (l *Remaining) fairShare(node ring.NodeID) Share {
 	var own, all uint64
 	for i := range l.Table.Members {
 		m := &l.Table.Members[i]
@@ -58,10 +74,15 @@ func (l *Remaining) fairShare(node ring.NodeID) (share Share) {
 	}
 	partitions := uint64(len(l.Table.Partitions))
 	copies := min(partitions, partitions*uint64(l.Table.Settings.Replicas)*own/max(all, 1))
-	for i := 0; l.Bytes != nil && i < len(l.Table.Partitions); i++ {
-		share.Bytes += l.Bytes(l.Table.Partitions[i].ID)
+	return Share{Copies: uint32(copies), Bytes: l.meanBytes() * copies}
+}
+
+// meanBytes returns the mean size of a copy.
+func (l *Remaining) meanBytes() (bytes uint64) {
+	for i := range l.Table.Partitions {
+		bytes += sizeOf(l.Bytes, l.Table.Partitions[i].ID)
 	}
-	return Share{Copies: uint32(copies), Bytes: share.Bytes / max(partitions, 1) * copies}
+	return bytes / uint64(max(len(l.Table.Partitions), 1))
 }
 
 // keepJoin remembers the total of a join, and forgets those of joins that are not open. p may be nil.

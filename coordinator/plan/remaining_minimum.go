@@ -17,7 +17,9 @@ import (
 // Count sets the totals of op, which starts with l's plan. From ring.OperationsLevel on, it also sets what Minimum needs later.
 func (l *Remaining) Count(op *kringv1.Operation) {
 	s := l.Of(op)
-	op.CopiesTotal, op.BytesTotal = s.Copies, s.Bytes
+	_, all := l.account(op)
+	all = all.atLeast(s)
+	op.CopiesTotal, op.BytesTotal = all.Copies, all.Bytes
 	if l.Table.Settings.Level < ring.OperationsLevel {
 		return
 	}
