@@ -58,6 +58,9 @@ type Event struct {
 	Text      string    `json:"text"`
 }
 
+// IsStep reports whether e tells of single moves or handovers. A change of the cluster has hundreds of those.
+func (e *Event) IsStep() bool { return e.Type == "moves" || e.Type == "handover" }
+
 // Events is the answer of EventsPath as JSON.
 type Events struct {
 	Events   []Event `json:"events"`

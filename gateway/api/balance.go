@@ -15,7 +15,7 @@ type Spread struct {
 
 	HotPartitions   int              `json:"hot_partitions"`
 	LargePartitions int              `json:"large_partitions"`
-	Heavy           []HeavyPartition `json:"heavy"` // the 16 hottest, and then the 16 largest
+	Heavy           []HeavyPartition `json:"heavy"` // the 16 hottest, the 16 largest, and up to 16 hot ones that the counts lack yet
 }
 
 // HeavyText counts the heavy partitions, such as "6 hot partitions". It is empty if there are none.
@@ -41,7 +41,8 @@ type Peak struct {
 	Ratio float64 `json:"ratio"` // 1: it has exactly its share
 }
 
-// HeavyPartition is a partition that the planner places by its load (it is hot), or by its bytes (it is large).
+// HeavyPartition is a partition that the planner places by its load (it is hot), or by its bytes (it is large). A partition
+// that overloads its primary is hot before the planner acts.
 type HeavyPartition struct {
 	Partition uint32   `json:"partition"`
 	Hot       bool     `json:"hot"`

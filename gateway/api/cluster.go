@@ -195,10 +195,15 @@ type Member struct {
 // Node is a storage node with its copies.
 type Node struct {
 	Member
-	Primaries int      `json:"primaries"` // by the partition map
-	Copies    int      `json:"copies"`    // by the partition map
-	Report    *Report  `json:"report,omitempty"`
-	Amounts   *Amounts `json:"amounts,omitempty"` // nil: the leader has not measured them
+	Primaries int `json:"primaries"` // by the partition map
+	Copies    int `json:"copies"`    // by the partition map
+	// Label is the state that every view shows: see Members.Describe. Note says why the node has few primaries or copies.
+	Label         string `json:"label,omitempty"`
+	Note          string `json:"note,omitempty"`
+	WaitingCopies int    `json:"waiting_copies,omitempty"` // out of sync, until the node returns or has space again
+
+	Report  *Report  `json:"report,omitempty"`
+	Amounts *Amounts `json:"amounts,omitempty"` // nil: the leader has not measured them
 }
 
 // Report is what the coordinators know of a node beyond the partition map.

@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"math"
 	"strconv"
 	"time"
 )
@@ -50,6 +51,24 @@ type Operation struct {
 	Progress    *Progress `json:"progress,omitempty"` // until it ends, in answers to GET
 	Moved       *Work     `json:"moved,omitempty"`    // the transfers that have begun for it; from cluster level 9 on
 	Minimum     *Work     `json:"minimum,omitempty"`  // that it had to move, once it is done
+
+	// Nodes that join together are one change. Each has an operation of its own, with its part of the figures.
+	Together *Together `json:"together,omitempty"` // in a list, only the oldest of these operations has it
+	PartOf   uint64    `json:"part_of,omitempty"`  // ID of the oldest one, or of the replacement for which the node joins
+}
+
+// Together is the sum of joins that run at the same time. Its other fields are those of Operation.
+type Together struct {
+	Nodes       []string   `json:"nodes"`
+	Operations  []uint64   `json:"operations"` // IDs of the joins that have not ended, or else of all
+	State       string     `json:"state"`
+	Message     string     `json:"message,omitempty"`
+	Ended       *time.Time `json:"ended,omitempty"`
+	CopiesTotal int        `json:"copies_total"`
+	BytesTotal  uint64     `json:"bytes_total"`
+	Progress    *Progress  `json:"progress,omitempty"`
+	Moved       *Work      `json:"moved,omitempty"`
+	Minimum     *Work      `json:"minimum,omitempty"`
 }
 
 // Work is a number of copies with their estimated size.
@@ -76,6 +95,19 @@ func (o *Operation) Fraction() float64 {
 	return min(max(1-left/total, 0), 0.99)
 }
 
+// Percent returns the figure of progress that every view shows, from 0 to 100.
+func (o *Operation) Percent() int { return int(math.Round(100 * o.Fraction())) }
+
+// Whole returns o with the nodes and the figures of the whole change.
+func (o *Operation) Whole() *Operation {
+	whole := *o
+	if t := o.Together; t != nil {
+		whole.Nodes, whole.State, whole.Message, whole.Ended = &t.Nodes, t.State, t.Message, t.Ended
+		whole.CopiesTotal, whole.BytesTotal, whole.Progress, whole.Moved, whole.Minimum = t.CopiesTotal, t.BytesTotal, t.Progress, t.Moved, t.Minimum
+	}
+	return &whole
+}
+
 // Progress of an operation, from the leader.
 type Progress struct {
 	Percent        int    `json:"percent"` // see Operation.Fraction
@@ -89,6 +121,16 @@ type Progress struct {
 // Operations is the answer of OperationsPath.
 type Operations struct {
 	Operations []Operation `json:"operations"` // newest first
+}
+
+// Changes returns the operations, with one entry for nodes that join together.
+func (o *Operations) Changes() (all []Operation) {
+	for i := range o.Operations {
+		if op := &o.Operations[i]; op.PartOf == 0 || len(o.Operations) == 1 {
+			all = append(all, *op.Whole())
+		}
+	}
+	return all
 }
 
 // UnmarshalJSON also decodes the answer for a single operation.
@@ -180,6 +222,7 @@ type Rebalance struct {
 	EtaMillis      uint64     `json:"eta_ms,omitempty"`
 	GuardMicros    uint64     `json:"guard_p99_us,omitempty"` // transfers slow down above it; absent: off or unknown
 	GuardShare     float64    `json:"guard_share"`
+	LimitedBy      string     `json:"limited_by,omitempty"` // what limits the moves now, as a phrase; empty: nothing moves, or the leader does not tell
 	Clients        Clients    `json:"clients"`
 	Transfers      []Transfer `json:"transfers"`
 	Nodes          []Balance  `json:"nodes"`

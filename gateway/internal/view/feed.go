@@ -182,7 +182,8 @@ func (s *ClusterFeed) ask(ctx context.Context) [len(PartNames)][]byte {
 	asking.Go(func() {
 		response, unreachable := s.Client.Cluster(ctx)
 		if unreachable == nil {
-			parts[0], parts[1] = s.Describe(Cluster(response)), Members(response)
+			cluster := s.Describe(Cluster(response))
+			parts[0], parts[1] = cluster, Described(response, &cluster)
 		} else if table := s.Client.Table(); table != nil {
 			parts[0], parts[1] = s.Describe(ClusterOfTable(table, unreachable)), MembersOfTable(table, unreachable)
 		}

@@ -9,6 +9,13 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
+// Described returns the members with the labels of the nodes. cluster comes from the same answer.
+func Described(c *kringv1.GetClusterResponse, cluster *api.Cluster) api.Members {
+	v := Members(c)
+	v.Describe(cluster)
+	return v
+}
+
 func Members(c *kringv1.GetClusterResponse) api.Members {
 	v := api.Members{
 		CoordinatorsReachable: true, TableVersion: c.GetTableVersion(),
@@ -92,5 +99,6 @@ func MembersOfTable(t *ring.Table, unreachable error) api.Members {
 		m := &t.Members[i]
 		v.Nodes = append(v.Nodes, api.Node{Member: Member(m), Primaries: primaries[m.Node], Copies: copies[m.Node]})
 	}
+	v.Describe(nil)
 	return v
 }

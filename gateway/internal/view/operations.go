@@ -1,7 +1,6 @@
 package view
 
 import (
-	"math"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
@@ -59,6 +58,9 @@ func Operation(op *kringv1.Operation) api.Operation {
 	}
 	if op.GetState() == kringv1.OperationState_OPERATION_STATE_DONE {
 		v.Minimum = amount(op.GetMinimum())
+		if v.Moved != nil && v.Moved.Copies > 0 { // the stored total is only the announcement
+			v.CopiesTotal, v.BytesTotal = v.Moved.Copies, v.Moved.Bytes
+		}
 	}
 	return v
 }
@@ -81,7 +83,7 @@ func Progress(p *kringv1.OperationProgress) api.Operation {
 	v := Operation(p.GetOperation())
 	if p.GetOperation().GetEndedUnixMillis() == 0 {
 		v.Progress = &api.Progress{CopiesLeft: int(p.GetCopiesLeft()), CopiesMoving: int(p.GetCopiesMoving()), BytesLeft: p.GetBytesLeft(), BytesPerSecond: p.GetBytesPerSecond(), EtaMillis: p.GetEtaMillis()}
-		v.Progress.Percent = int(math.Round(100 * v.Fraction()))
+		v.Progress.Percent = v.Percent()
 	}
 	return v
 }
@@ -91,6 +93,7 @@ func Operations(r *kringv1.ListOperationsResponse) api.Operations {
 	for i, p := range r.GetOperations() {
 		v.Operations[i] = Progress(p)
 	}
+	sumUpJoins(v.Operations)
 	return v
 }
 

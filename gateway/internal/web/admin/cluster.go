@@ -49,7 +49,7 @@ func (a *Admin) describe(v api.Cluster) api.Cluster {
 func (a *Admin) getMembers(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
 	response, unreachable := a.core.Client.Cluster(ctx)
 	if unreachable == nil {
-		return x.SendJSON(view.Members(response))
+		return x.SendJSON(view.Described(response, new(a.describe(view.Cluster(response)))))
 	}
 	table := a.core.Client.Table()
 	if table == nil {

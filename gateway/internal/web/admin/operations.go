@@ -207,7 +207,16 @@ func (a *Admin) getOperation(ctx context.Context, x *exchange.Exchange, id uint6
 	if len(resp.GetOperations()) != 1 {
 		return kverr.Newf(kverr.Internal, "asked for operation %d, got %d", id, len(resp.GetOperations()))
 	}
-	return x.SendJSON(view.Progress(resp.GetOperations()[0]))
+	op := view.Progress(resp.GetOperations()[0])
+	if op.Kind == "join" { // other nodes may join with it
+		if resp, err = a.config.Control.ListOperations(ctx, &kringv1.ListOperationsRequest{}); err != nil {
+			return err
+		}
+		if part, found := view.WithChange(view.Operations(resp), id); found {
+			op = part
+		}
+	}
+	return x.SendJSON(op)
 }
 
 func (a *Admin) changeOperation(to kringv1.OperationState) exchange.Handler {

@@ -1,0 +1,93 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Describe sets Label, Note and WaitingCopies of each node that has no label. A gateway calls it for its answers, and a client for
+// those of an older gateway. c may be nil. The label is the first of these that applies:
+//
+//   - "down"
+//   - "leaving": the node is stopping
+//   - "suspect": it sent no heartbeat for too long, and may be down
+//   - "full": its disk is full, so its partitions continue without it
+//   - "sidelined": it is slow, so no request waits for it
+//   - "drained": it has given all its copies away
+//   - "draining"
+//   - "up"
+func (m *Members) Describe(c *Cluster) {
+	for i := range m.Nodes {
+		n := &m.Nodes[i]
+		if n.Label != "" {
+			continue
+		}
+		n.Label, n.Note = n.label(), n.note(c)
+		if n.Report != nil && (n.Label == "down" || n.Label == "full") {
+			n.WaitingCopies = n.Report.JoiningCopies
+		}
+	}
+}
+
+func (n *Node) label() string {
+	var r Report
+	if n.Report != nil {
+		r = *n.Report
+	}
+	switch {
+	case n.State == "down", n.State == "draining" && r.Suspect && !r.GossipAlive: // a node that fails while it drains keeps its state
+		return "down"
+	case r.Leaving:
+		return "leaving"
+	case r.Suspect:
+		return "suspect"
+	case n.Standing == "full":
+		return "full"
+	case n.Sidelined:
+		return "sidelined"
+	case n.State == "draining" && n.Copies+r.JoiningCopies == 0:
+		return "drained"
+	}
+	return n.State
+}
+
+func (n *Node) note(c *Cluster) string {
+	var notes []string
+	if c != nil && c.Balance != nil {
+		notes = c.Balance.heavyOf(n.Node)
+	}
+	switch {
+	case n.SidelinedCopies() > 0:
+		notes = append(notes, "follows")
+	case n.Standing == "reluctant":
+		notes = append(notes, n.Standing)
+	case n.Primaries == 0 && c != nil && c.Primaries != nil && len(c.Primaries.Zones) > 0 && c.Primaries.Zones[0] != n.Zone:
+		notes = append(notes, "other zone")
+	}
+	return strings.Join(notes, ", ")
+}
+
+// heavyOf counts the hot and the large partitions of a node.
+func (s *Spread) heavyOf(node string) (notes []string) {
+	count := func(kind string, all int, of func(*HeavyPartition) (isKind, isOwn bool)) {
+		listed, own := 0, 0
+		for i := range s.Heavy {
+			if isKind, isOwn := of(&s.Heavy[i]); isKind {
+				listed++
+				if isOwn {
+					own++
+				}
+			}
+		}
+		switch {
+		case own > 0 && listed < all: // the list has only the heaviest
+			notes = append(notes, fmt.Sprintf("%d+ %s", own, kind))
+		case own > 0:
+			notes = append(notes, fmt.Sprintf("%d %s", own, kind))
+		}
+	}
+	count("hot", s.HotPartitions, func(h *HeavyPartition) (isKind, isOwn bool) { return h.Hot, h.Primary == node })
+	count("large", s.LargePartitions, func(h *HeavyPartition) (isKind, isOwn bool) { return h.Large, slices.Contains(h.Nodes, node) })
+	return notes
+}
