@@ -81,6 +81,7 @@ type leader struct {
 	starvation     starvation
 	grouped        *ring.Table // the last partition map whose groups were right
 	weigher        weigh.Weigher
+	stories        stories
 }
 
 // lead does the work of the leader until ctx ends.
@@ -172,7 +173,8 @@ func (l *leader) lookAround(ctx context.Context, now time.Time) {
 		{"lay the cluster out", l.form}, {"fail over", l.failOver},
 		{"mark members", l.markMembers}, {"sideline slow nodes", l.sidelineSlow}, {"weigh partitions", l.weighPartitions},
 		{"group the nodes", l.regroup}, {"pace moves", l.pace}, {"plan moves", l.planMoves}, {"end operations", l.endOperations},
-		{"compare epochs", l.noticeSetBack}, {"note concerns", l.noteConcerns}, {"step down", l.stepDownIfStarved}} {
+		{"compare epochs", l.noticeSetBack}, {"note concerns", l.noteConcerns}, {"tell of changes", l.tellChanges},
+		{"step down", l.stepDownIfStarved}} {
 		if err := step.do(now); err != nil {
 			l.complain(step.name, err)
 			return
