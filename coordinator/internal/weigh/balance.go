@@ -1,13 +1,17 @@
 package weigh
 
 import (
+	"cmp"
 	"slices"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
-const shownHeavy = 16 // of each kind
+const (
+	shownHeavy     = 16 // of each kind
+	leastShownLoad = 5  // requests a second; below, chance decides which partitions a sample finds hot
+)
 
 // Balance adds a sample up by node, and lists the heaviest partitions. targets have the shares of the nodes.
 func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.NodeTarget) *kringv1.Balance {
@@ -44,5 +48,28 @@ func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.N
 			})
 		}
 	}
+	for _, id := range overloading(t, s, b.GetLoad(), nodes) {
+		if at := slices.IndexFunc(b.Heavy, func(h *kringv1.HeavyPartition) bool { return h.GetPartition() == uint32(id) }); at >= 0 {
+			b.Heavy[at].Hot = true
+			continue
+		}
+		b.Heavy = append(b.Heavy, &kringv1.HeavyPartition{
+			Partition: uint32(id), Primary: string(t.Partitions[id].Primary.Node), Hot: true, Load: s.Load[id], Bytes: uint64(s.Bytes[id]),
+		})
+	}
 	return b
+}
+
+// overloading returns the hottest partitions of the nodes that have more load than their share. Operators see them at once, while
+// the weights follow only if the load lasts.
+func overloading(t *ring.Table, s *Sample, load float64, nodes map[ring.NodeID]*kringv1.Balance_Node) (ids []int) {
+	least := max(heavyFactor*load/float64(len(t.Partitions)), leastShownLoad)
+	for i := range t.Partitions {
+		n := nodes[t.Partitions[i].Primary.Node]
+		if share := n.GetLoadShare(); s.Load[i] >= least && share > 0 && n.GetLoad()-share >= max(leastLoad, leastShare*share) {
+			ids = append(ids, i)
+		}
+	}
+	slices.SortStableFunc(ids, func(a, b int) int { return cmp.Compare(s.Load[b], s.Load[a]) })
+	return ids[:min(len(ids), shownHeavy)]
 }
