@@ -131,36 +131,6 @@ func (t *tally) ratio() float64 {
 	return t.most * t.share / t.amount
 }
 
-// whyFew says why a node has fewer primaries or copies than its weight suggests.
-func whyFew(s *Snapshot, n *api.Node) string {
-	var notes []string
-	b := s.spread()
-	count := func(kind string, all int, of func(*api.HeavyPartition) (isKind, isOwn bool)) {
-		listed, own := 0, 0
-		for i := range b.Heavy {
-			isKind, isOwn := of(&b.Heavy[i])
-			listed, own = listed+oneIf(isKind), own+oneIf(isKind && isOwn)
-		}
-		switch {
-		case own > 0 && listed < all: // the list has only the heaviest
-			notes = append(notes, fmt.Sprintf("%d+ %s", own, kind))
-		case own > 0:
-			notes = append(notes, fmt.Sprintf("%d %s", own, kind))
-		}
-	}
-	count("hot", b.HotPartitions, func(h *api.HeavyPartition) (isKind, isOwn bool) { return h.Hot, h.Primary == n.Node })
-	count("large", b.LargePartitions, func(h *api.HeavyPartition) (isKind, isOwn bool) { return h.Large, slices.Contains(h.Nodes, n.Node) })
-	switch {
-	case n.SidelinedCopies() > 0:
-		notes = append(notes, "follows")
-	case n.Standing == "reluctant":
-		notes = append(notes, n.Standing)
-	case n.Primaries == 0 && outsideZones(s, n):
-		notes = append(notes, "other zone")
-	}
-	return strings.Join(notes, ", ")
-}
-
 func oneIf(b bool) int {
 	if b {
 		return 1
@@ -186,7 +156,7 @@ func newAmountColumns(
 	for i := range nodes {
 		var amount, share float64
 		var value, ratio span
-		if a := nodes[i].Amounts; a != nil {
+		if a := nodes[i].Amounts; a != nil && nodes[i].Label != "down" {
 			amount, share, value.text = of(a)
 		}
 		if peak != nil && share > 0 {

@@ -101,10 +101,10 @@ func joining(t testing.TB) *Snapshot {
 	}
 	s.Members.Value.Nodes = parse[api.Members](t, `{"nodes":`+join(nodes)+`}`).Value.Nodes
 	s.Rebalance = parse[api.Rebalance](t, `{"settings":{"node_bytes_per_second":67108864},"moves_left":253,"bytes_left":2652897280,
-		"bytes_per_second":41943040,"eta_ms":63250,"guard_p99_us":6200,"guard_share":0.7,
+		"bytes_per_second":41943040,"eta_ms":63250,"guard_p99_us":6200,"guard_share":0.7,"limited_by":"n2, which is busy with requests",
 		"clients":{"requests_per_second":12345,"p50_us":710,"p99_us":6900},"transfers":`+join(transfers)+`,"nodes":`+join(shares)+`}`)
-	s.Operations = parse[api.Operations](t, `{"operations":[{"id":812,"kind":"join","node":"n6","state":"running","copies_total":253,
-		"bytes_total":2652897280,"progress":{"copies_left":253,"copies_moving":10,"bytes_left":2652897280,"bytes_per_second":41943040,
+	s.Operations = parse[api.Operations](t, `{"operations":[{"id":812,"kind":"join","node":"n6","state":"running","copies_total":512,
+		"bytes_total":5368709120,"progress":{"copies_left":253,"copies_moving":10,"bytes_left":2652897280,"bytes_per_second":41943040,
 		"eta_ms":63250}}]}`)
 	s.Events = happened(s.Events, api.Event{ID: 1024, Time: now.Add(-62 * time.Second), Type: "node_joined", Node: "n6", Text: "n6 joined"},
 		api.Event{ID: 1025, Time: now.Add(-62 * time.Second), Type: "operation", Operation: 812, Text: "join of n6: began"},

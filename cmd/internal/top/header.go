@@ -21,7 +21,11 @@ func header(s *Snapshot, o *Options) []line {
 	if s.Cluster.Value == nil {
 		return lines
 	}
-	return append(lines, membersLine(s, o), clientsLine(s, o), movesLine(s, o), balanceLine(s, o))
+	lines = append(append(lines, noticeLines(s, o)...), membersLine(s, o), clientsLine(s, o), movesLine(s, o))
+	if r := s.Rebalance.Value; r != nil && r.LimitedBy != "" {
+		lines = append(lines, append(field(""), span{"Limited by " + clean(r.LimitedBy), accent}).cutTo(o.Width))
+	}
+	return append(lines, balanceLine(s, o))
 }
 
 // field returns the label of a header line.
@@ -152,7 +156,12 @@ func clientsLine(s *Snapshot, o *Options) line {
 		}
 		all = append(all, say(normal, "p50 "+output.Latency(c.P50Micros)), say(look, "p99 "+output.Latency(c.P99Micros)))
 	}
+	if c.ErrorsPerSecond > 0 {
+		all = append(all, say(bad, errorsText(c.ErrorsPerSecond)+" errors/s"))
+	}
 	switch {
+	case r.LimitedBy != "":
+		return parts(o.Width, "   ", append(all, stale(&s.Rebalance, s.Now))...)
 	case r.Settings.Guard.Off:
 		return parts(o.Width, "   ", append(all, say(faint, "guard off"), stale(&s.Rebalance, s.Now))...)
 	case len(r.Transfers) == 0 && r.MovesLeft == 0: // without moves, the guard's share has no meaning
@@ -193,6 +202,8 @@ func movesLine(s *Snapshot, o *Options) line {
 	if r.EtaMillis > 0 {
 		all = append(all, say(normal, "done in "+eta(r.EtaMillis)))
 	}
-	all = append(all, say(faint, "limit "+output.Size(r.Settings.NodeBytesPerSecond)+"/s a node"))
+	if r.LimitedBy == "" {
+		all = append(all, say(faint, "limit "+output.Size(r.Settings.NodeBytesPerSecond)+"/s a node"))
+	}
 	return parts(o.Width, "   ", all...)
 }

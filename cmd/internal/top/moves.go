@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -14,6 +15,9 @@ import (
 
 // shownAfterEnd is how long operations that have ended are shown, if there is room.
 const shownAfterEnd = 10 * time.Minute
+
+// endedShown is the most rows that operations which have ended may fill up.
+const endedShown = 3
 
 // operationSection lists the running operations and those that have ended recently.
 func operationSection(s *Snapshot, o *Options) (section, bool) {
@@ -26,18 +30,20 @@ func operationSection(s *Snapshot, o *Options) (section, bool) {
 	}
 	var operations []api.Operation
 	going := 0
-	for i := range v.Operations {
-		if op := &v.Operations[i]; op.Ended == nil {
-			operations = slices.Insert(operations, going, withTotal(op, s.Members.Value))
+	for _, op := range s.changes() {
+		if op.Ended == nil {
+			operations = slices.Insert(operations, going, op)
 			going++
 		} else if s.Now.Sub(*op.Ended) < shownAfterEnd {
-			operations = append(operations, *op)
+			operations = append(operations, op)
 		}
 	}
+	operations = operations[:min(len(operations), max(going, endedShown))]
 	if len(operations) == 0 {
 		return section{}, false
 	}
 	head, rows := table(o.Width, operationColumns(s, operations)...)
+	ended := len(operations) - going
 	for i := len(rows) - 1; i >= 0; i-- {
 		message := say(warn, clean(operations[i].Message))
 		switch room := o.Width - rows[i].width() - columnGap; {
@@ -48,24 +54,9 @@ func operationSection(s *Snapshot, o *Options) (section, bool) {
 			rows = slices.Insert(rows, i+1, append(line{{text: "          "}}, message...).cutTo(o.Width))
 		}
 	}
-	return section{head: head, rows: rows, least: min(max(going, 1), 2), turns: 1, more: func(n int) line {
+	return section{head: head, rows: rows, least: min(max(len(rows)-ended, 1), 4), turns: 1, more: func(n int) line {
 		return say(faint, fmt.Sprintf("… %s more", wording.Plural(n, "line")))
 	}}, true
-}
-
-// withTotal returns op with the total number of copies that it moves. When a join begins, its copies are not counted.
-// Their number is what the node holds plus what it still lacks.
-func withTotal(op *api.Operation, m *api.Members) api.Operation {
-	out := *op
-	if op.Kind != "join" || op.Progress == nil || m == nil {
-		return out
-	}
-	for i := range m.Nodes {
-		if n := &m.Nodes[i]; n.Node == op.Node && op.Progress.CopiesLeft+n.Copies > op.CopiesTotal {
-			out.CopiesTotal, out.BytesTotal = op.Progress.CopiesLeft+n.Copies, 0
-		}
-	}
-	return out
 }
 
 var operationLooks = map[string]style{"running": accent, "paused": warn, "done": good, "failed": bad, "canceled": warn}
@@ -80,9 +71,8 @@ func operationColumns(s *Snapshot, operations []api.Operation) [][]*column {
 		look := operationLooks[op.State]
 		id.add(strong, strconv.FormatUint(op.ID, 10))
 		what.add(strong, clean(describe(op)))
-		share := doneShare(op)
-		bar.bars = append(bar.bars, gauge{share: share, style: look})
-		done.add(normal, output.Percent(share))
+		bar.bars = append(bar.bars, gauge{share: op.Fraction(), style: look})
+		done.add(normal, fmt.Sprintf("%d%%", op.Percent()))
 		if op.Ended != nil || op.Progress == nil {
 			text := clean(op.State)
 			if op.Ended != nil {
@@ -109,26 +99,15 @@ func operationColumns(s *Snapshot, operations []api.Operation) [][]*column {
 		{id, what, state, bar, done, left, size, speed, time},
 		{id, what, state, bar, done, left, speed, time},
 		{id, what, state, bar, done, left, time},
-		{id, what, state, bar, done, left},
-		{id, what, state, bar, done},
-		{id, what, state, done},
+		{id, what, state, done, left, time},
+		{id, what, state, done, time},
+		{what, done, time},
 		{what, done},
 	}
 }
 
-// doneShare returns how much of an operation is done. It uses bytes if they are known, because copies differ in size.
-func doneShare(op *api.Operation) float64 {
-	p := op.Progress
-	switch {
-	case op.State == "done":
-		return 1
-	case p == nil || op.CopiesTotal == 0:
-		return 0
-	case p.CopiesLeft > 0 && op.BytesTotal > 0:
-		return 1 - min(1, float64(p.BytesLeft)/float64(op.BytesTotal))
-	}
-	return 1 - min(1, float64(p.CopiesLeft)/float64(op.CopiesTotal))
-}
+// namesWidth is the room for the names of an operation's nodes. Otherwise the list of nodes has them at its top.
+const namesWidth = 16
 
 // describe names an operation in as few words as possible.
 func describe(op *api.Operation) string {
@@ -150,7 +129,11 @@ func describe(op *api.Operation) string {
 	case "set_groups":
 		return fmt.Sprintf("groups %d", op.GroupSize)
 	}
-	return op.Kind + " " + op.Node
+	nodes := op.Subjects()
+	if named := strings.Join(nodes, " "); len(nodes) < 2 || width(named) <= namesWidth {
+		return op.Kind + " " + named
+	}
+	return op.Kind + " " + wording.Plural(len(nodes), "node")
 }
 
 // moveSection has a row for every copy in transfer.
@@ -215,7 +198,7 @@ var eventLooks = map[string]style{
 	"sidelined": warn, "returned": good,
 }
 
-// eventSection lists the events, newest first.
+// eventSection lists the events, newest first, without the single moves.
 func eventSection(s *Snapshot, o *Options) (section, bool) {
 	head := parts(o.Width, "   ", say(faint, "EVENTS"))
 	if s.EventsError != "" {
@@ -229,8 +212,9 @@ func eventSection(s *Snapshot, o *Options) (section, bool) {
 		return t.In(o.Location).Format("15:04:05")
 	}
 	for i := len(s.Events) - 1; i >= 0; i-- {
-		e := &s.Events[i]
-		rows = append(rows, line{{at(e.Time) + "  ", faint}, {e.text(at), eventLooks[e.Type]}}.cutTo(o.Width))
+		if e := &s.Events[i]; !e.IsStep() {
+			rows = append(rows, line{{at(e.Time) + "  ", faint}, {e.text(at), eventLooks[e.Type]}}.cutTo(o.Width))
+		}
 	}
 	return section{head: head, rows: rows, least: 2, turns: 1}, len(rows) > 0 || s.EventsError != ""
 }

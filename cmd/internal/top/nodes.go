@@ -11,33 +11,61 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-// nodeSection has a row for each node. If there may not be enough room for all, nodes that need attention come first.
+// Ranks of nodes in the list.
+const (
+	rankIll = iota
+	rankChanges
+	rankCalm
+)
+
+// leastNodeRows is the most rows that nodes which need attention take from the later sections.
+const leastNodeRows = 10
+
+// nodeSection has a row for each node. Those that are ill or take part in a change come first.
 func nodeSection(s *Snapshot, o *Options) (section, bool) {
 	m := s.Members.Value
 	if m == nil {
 		return section{head: parts(o.Width, " ", say(faint, "NODES  "), unknown(s.Members.Error))}, s.Cluster.Value != nil
 	}
-	to, from := transfersOf(s.Rebalance.Value)
+	ranks, notable := ranksOf(s), 0
 	nodes := slices.Clone(m.Nodes)
 	slices.SortFunc(nodes, func(a, b api.Node) int {
-		calm := func(n *api.Node) int { return oneIf(stateOf(n) == "up" && to[n.Node]+from[n.Node] == 0) }
-		if len(nodes) > o.Height/2 { // there may not be enough room for all
-			if c := cmp.Compare(calm(&a), calm(&b)); c != 0 {
-				return c
-			}
-		}
-		return natural(a.Node, b.Node)
+		return cmp.Or(cmp.Compare(ranks[a.Node], ranks[b.Node]), natural(a.Node, b.Node))
 	})
+	for i := range nodes {
+		notable += oneIf(ranks[nodes[i].Node] < rankCalm)
+	}
 	head, rows := table(o.Width, nodeColumns(s, nodes, o)...)
-	return section{head: head, rows: rows, least: 3, turns: 2, more: func(n int) line {
+	return section{head: head, rows: rows, least: max(3, min(notable+1, leastNodeRows, o.Height/3)), turns: 4, more: func(n int) line {
 		return say(faint, "… "+moreNodes(nodes[len(nodes)-n:]))
 	}}, true
+}
+
+func ranksOf(s *Snapshot) map[string]int {
+	changes := map[string]bool{}
+	for _, op := range s.changes() {
+		for _, node := range append(slices.Clip(op.Subjects()), op.By) {
+			changes[node] = changes[node] || op.Ended == nil
+		}
+	}
+	ranks := map[string]int{}
+	for i := range s.Members.Value.Nodes {
+		switch n := &s.Members.Value.Nodes[i]; {
+		case !slices.Contains([]string{"up", "draining", "drained"}, n.Label), n.Report != nil && n.Report.Load != nil && n.Report.Load.ErrorsPerSecond > 0:
+			ranks[n.Node] = rankIll
+		case n.Label != "up" || changes[n.Node]:
+			ranks[n.Node] = rankChanges
+		default:
+			ranks[n.Node] = rankCalm
+		}
+	}
+	return ranks
 }
 
 func moreNodes(nodes []api.Node) string {
 	up := 0
 	for i := range nodes {
-		if stateOf(&nodes[i]) == "up" {
+		if nodes[i].Label == "up" {
 			up++
 		}
 	}
@@ -59,25 +87,6 @@ func splitNumber(s string) (head, number string) {
 	return head, s[len(head):]
 }
 
-// stateOf returns the state of a node in one word. If several apply, it returns the most urgent one.
-func stateOf(n *api.Node) string {
-	switch r := n.Report; {
-	case n.State == "down":
-		return n.State
-	case r != nil && r.Leaving:
-		return "leaving"
-	case r != nil && r.Suspect:
-		return "suspect"
-	case n.Standing == "full":
-		return "full"
-	case n.Sidelined:
-		return "sidelined"
-	case n.State == "draining" && n.Copies == 0 && (r == nil || r.JoiningCopies == 0):
-		return "drained"
-	}
-	return n.State
-}
-
 var stateLooks = map[string]style{
 	"up": good, "down": bad, "suspect": bad, "leaving": warn, "draining": warn, "drained": accent, "sidelined": warn, "full": bad,
 }
@@ -92,7 +101,7 @@ type nodeTable struct {
 func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 	number := func(title string) *column { return &column{title: title, right: true} }
 	t := &nodeTable{
-		node: &column{title: "NODE", most: max(8, o.Width/5)}, state: &column{title: "STATE"}, zone: &column{title: "ZONE", most: max(6, o.Width/8)},
+		node: &column{title: "NODE", most: max(8, o.Width/5)}, state: &column{title: "STATE"}, zone: &column{title: "ZONE", most: max(6, o.Width/6)},
 		group: number("GROUP"), weight: number("WEIGHT"), moves: number("MOVES"),
 		copies: number("COPIES"), copyBar: &column{bars: []gauge{}},
 		primaries: number("LEADS"), primaryBar: &column{bars: []gauge{}}, note: &column{title: "NOTE"},
@@ -104,16 +113,16 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 	for i := range nodes {
 		n := &nodes[i]
 		t.node.add(strong, clean(n.Node))
-		t.state.add(stateLooks[stateOf(n)], clean(stateOf(n)))
+		t.state.add(stateLooks[n.Label], clean(n.Label))
 		t.zone.add(normal, clean(n.Zone))
 		t.group.add(normal, output.Group(n.Group))
 		t.weight.add(normal, strconv.FormatUint(uint64(n.Weight), 10))
 		t.copies.add(normal, copiesText(n))
 		t.primaries.add(normal, strconv.Itoa(n.Primaries))
-		t.note.add(accent, whyFew(s, n))
+		t.note.add(accent, clean(n.Note))
 		t.copyBar.bars, t.primaryBar.bars = append(t.copyBar.bars, bars.copies(n)), append(t.primaryBar.bars, bars.primaries(s, n))
 		t.moves.add(accent, movesText(to[n.Node], from[n.Node]))
-		if n.Report == nil || n.Report.Load == nil || n.State == "down" {
+		if n.Report == nil || n.Report.Load == nil || n.Label == "down" {
 			for _, c := range []*column{t.disk, t.free, t.reads, t.writes, t.requests, t.latency, t.failed} {
 				c.add(faint, "")
 			}
@@ -164,7 +173,7 @@ func (t *nodeTable) countedSets() [][]*column {
 		narrowing(slices.Concat(first, []*column{t.primaryBar, t.note, t.moves, t.disk, t.free, t.reads, t.writes, t.latency, t.failed}),
 			[]*column{t.primaryBar}),
 		narrowing(slices.Concat(first, []*column{t.note, t.moves, t.disk, t.free, t.requests, t.latency, t.failed}),
-			[]*column{t.weight, t.disk}, []*column{t.free}, []*column{t.zone, t.group}, []*column{t.latency, t.note}, []*column{t.moves}))
+			[]*column{t.weight, t.disk}, []*column{t.free}, []*column{t.copyBar}, []*column{t.group}, []*column{t.latency, t.note}, []*column{t.moves}, []*column{t.zone}))
 }
 
 // measuredSets compare the bytes and the load with their shares.
@@ -191,8 +200,11 @@ func errorsText(perSecond float64) string {
 	return output.Rate(max(perSecond, 1))
 }
 
-// copiesText returns how many copies a node has in sync or standing by, and how many more are catching up.
+// copiesText returns how many copies a node has in sync or standing by, and how many more are catching up or waiting.
 func copiesText(n *api.Node) string {
+	if n.WaitingCopies > 0 {
+		return strings.TrimPrefix(fmt.Sprintf("%d, %d waiting", n.Copies, n.WaitingCopies), "0, ")
+	}
 	if n.Report != nil && n.Report.JoiningCopies > n.SidelinedCopies() {
 		return fmt.Sprintf("%d+%d", n.Copies, n.Report.JoiningCopies)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"strconv"
 	"strings"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 // Plain returns s as lines for a log or a pipe. The first word of every line names its subject, and there are no
 // drawings. Plain includes the events with an ID above after.
 func Plain(s *Snapshot, after uint64) string {
+	s = s.described()
 	var b strings.Builder
 	add := func(format string, args ...any) {
 		fmt.Fprintln(&b, strings.TrimRight(fmt.Sprintf(format, args...), " "))
@@ -34,6 +36,9 @@ func Plain(s *Snapshot, after uint64) string {
 		return b.String()
 	}
 	add("cluster %s %s", at, clean(c.Summary()))
+	for _, n := range notices(s) {
+		add("%s %s", n.name, n.text)
+	}
 	if m := s.Members.Value; m != nil {
 		for i := range m.Nodes {
 			add("%s", plainNode(&m.Nodes[i]))
@@ -49,13 +54,15 @@ func Plain(s *Snapshot, after uint64) string {
 		left := max(r.MovesLeft, len(r.Transfers))
 		add("moves %d left %d now %s left %s/s%s%s", left, len(r.Transfers), output.Size(r.BytesLeft),
 			output.Size(r.BytesPerSecond), plainGuard(s), plainETA(r.EtaMillis))
+		if r.LimitedBy != "" {
+			add("limited by %s", clean(r.LimitedBy))
+		}
 	}
-	if v := s.Operations.Value; v != nil && s.Operations.Error == "" {
-		for i := range v.Operations {
-			op := withTotal(&v.Operations[i], s.Members.Value)
+	if s.Operations.Error == "" {
+		for _, op := range s.changes() {
 			if p := op.Progress; op.Ended == nil && p != nil {
-				text := fmt.Sprintf("operation %d %s %s %s %d of %d copies left%s", op.ID, strings.ReplaceAll(clean(describe(&op)), "→", "by"),
-					clean(op.State), output.Percent(doneShare(&op)), p.CopiesLeft, op.CopiesTotal, plainETA(p.EtaMillis))
+				text := fmt.Sprintf("operation %d %s %s %d%% %d of %d copies left%s", op.ID, strings.ReplaceAll(clean(describe(&op)), "→", "by"),
+					clean(op.State), op.Percent(), p.CopiesLeft, op.CopiesTotal, plainETA(p.EtaMillis))
 				if op.Message != "" {
 					text += " " + clean(op.Message)
 				}
@@ -80,7 +87,7 @@ func Plain(s *Snapshot, after uint64) string {
 }
 
 func plainNode(n *api.Node) string {
-	text := fmt.Sprintf("node %s %s weight %d copies %s leads %d", clean(n.Node), stateOf(n), n.Weight, copiesText(n), n.Primaries)
+	text := fmt.Sprintf("node %s %s weight %d copies %s leads %d", clean(n.Node), n.Label, n.Weight, plainCopies(n), n.Primaries)
 	if n.Zone != "" {
 		text += " zone " + clean(n.Zone)
 	}
@@ -103,7 +110,18 @@ func plainNode(n *api.Node) string {
 	if n.Group > 0 {
 		text += " group " + output.Group(n.Group)
 	}
+	if n.WaitingCopies > 0 {
+		text += fmt.Sprintf(" waiting %d", n.WaitingCopies)
+	}
 	return text
+}
+
+// plainCopies returns the copies of a node as one word, so that scripts find the later fields in their places.
+func plainCopies(n *api.Node) string {
+	if n.WaitingCopies > 0 {
+		return strconv.Itoa(n.Copies)
+	}
+	return copiesText(n)
 }
 
 // plainBalance returns the line of the balance, and one for each heavy partition. Scripts read the counts, so these always come first.

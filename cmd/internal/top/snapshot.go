@@ -34,13 +34,10 @@ type Event struct {
 	Since time.Time // when the first of these happened
 }
 
-// isSmall reports whether an event is only a step of something larger.
-func isSmall(e *api.Event) bool { return e.Type == "moves" || e.Type == "handover" }
-
-// withEvent adds e to events. If e and the last event are both small, it merges them.
+// withEvent adds e to events. If e and the last event are both steps, it merges them.
 func withEvent(events []Event, e api.Event) []Event {
 	one := Event{Event: e, Count: 1, Since: e.Time}
-	if n := len(events); n > 0 && isSmall(&e) && isSmall(&events[n-1].Event) {
+	if n := len(events); n > 0 && e.IsStep() && events[n-1].IsStep() {
 		one.Count, one.Since = events[n-1].Count+1, events[n-1].Since
 		events[n-1] = one
 		return events
@@ -70,6 +67,26 @@ type Snapshot struct {
 	// Events are the newest ones, sorted, newest last.
 	Events      []Event
 	EventsError string
+}
+
+// described returns s with a label for each node, which older gateways do not send.
+func (s *Snapshot) described() *Snapshot {
+	if s.Members.Value == nil {
+		return s
+	}
+	out, members := *s, *s.Members.Value
+	members.Nodes = slices.Clone(members.Nodes)
+	members.Describe(s.Cluster.Value)
+	out.Members.Value = &members
+	return &out
+}
+
+// changes returns the operations, with one entry for nodes that join together.
+func (s *Snapshot) changes() []api.Operation {
+	if s.Operations.Value == nil {
+		return nil
+	}
+	return s.Operations.Value.Changes()
 }
 
 // away reports whether all gateways are known not to serve.

@@ -27,6 +27,7 @@ const (
 
 // View returns s as a screen: at most Height lines of at most Width cells, without a newline at the end.
 func View(s *Snapshot, o Options) string {
+	s = s.described()
 	if o.Location == nil {
 		o.Location = time.Local
 	}
@@ -125,7 +126,7 @@ func body(s *Snapshot, o *Options) []section {
 		return []section{{head: say(normal, "Asking again. --addr http://HOST:PORT,… names others.").cutTo(o.Width)}}
 	}
 	var out []section
-	for _, make := range []func(*Snapshot, *Options) (section, bool){nodeSection, operationSection, moveSection, nearSection, heavySection, busySection, eventSection} {
+	for _, make := range []func(*Snapshot, *Options) (section, bool){operationSection, nodeSection, moveSection, nearSection, heavySection, busySection, eventSection} {
 		if section, ok := make(s, o); ok {
 			out = append(out, section)
 		}
@@ -135,7 +136,7 @@ func body(s *Snapshot, o *Options) []section {
 
 var helpText = []string{
 	"MOVES   copies in transfer to the node (+) and from it (-)",
-	"COPIES  in sync or standing by, and after + those that catch up",
+	"COPIES  in sync or standing by, after + catching up; waiting: down or full",
 	"LEADS   partitions of which the node is the primary",
 	"BYTES   of the keys and values in its copies, before compression",
 	"LOAD    requests a second as a primary; each 16 KiB counts as one more",

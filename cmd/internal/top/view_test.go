@@ -149,13 +149,35 @@ func TestNaturalOrder(t *testing.T) {
 	require.Zero(t, natural("n1", "n1"))
 }
 
-func TestAJoinIsMeasuredByWhatTheNodeHolds(t *testing.T) {
-	s := joining(t)
-	op := withTotal(&s.Operations.Value.Operations[0], s.Members.Value)
-	require.Equal(t, 253+259, op.CopiesTotal)
-	require.InDelta(t, 259.0/512, doneShare(&op), 0.001)
-	op = withTotal(&s.Operations.Value.Operations[0], nil)
-	require.Equal(t, 253, op.CopiesTotal)
+// TestWhatChangesComesFirst lets the last three nodes join while the one before them is down.
+func TestWhatChangesComesFirst(t *testing.T) {
+	for _, size := range []int{7, 12, 30, 100} {
+		s, name := joining(t), func(fromEnd int) string { return fmt.Sprint("n", size-fromEnd) }
+		var nodes []string
+		for i := range size {
+			nodes = append(nodes, node(fmt.Sprint("n", i+1), "up", "eu-central-1a", 70, 1, 25, ""))
+		}
+		nodes[size-4] = node(name(3), "down", "eu-central-1b", 0, 49, 0, "")
+		s.Members.Value.Nodes = parse[api.Members](t, `{"nodes":`+join(nodes)+`}`).Value.Nodes
+		op := &s.Operations.Value.Operations[0]
+		op.Together = &api.Together{
+			Nodes: []string{name(2), name(1), name(0)}, State: "running", CopiesTotal: 1012, Progress: &api.Progress{CopiesLeft: 253, EtaMillis: 95000},
+		}
+		s.Operations.Value.Operations = append(s.Operations.Value.Operations, api.Operation{ID: 813, PartOf: op.ID})
+		s.Cluster.Value.ReadOnly = true
+		for _, kind := range []string{"clock", "disk_low", "level"} {
+			s.Cluster.Value.Concerns = append(s.Cluster.Value.Concerns, api.Concern{Kind: kind, Reason: "about " + kind})
+		}
+		text := View(s, Options{Width: 80, Height: 24, Location: time.UTC})
+		for _, want := range []string{
+			`read-only`, `warning about clock`, `disk_low, level`, `p99 6.90 ms`, `Limited by n2, which is busy`, `p pause`,
+			`join ` + name(2) + ` ` + name(1) + ` ` + name(0) + ` +running.* 75% +253 of 1012.* 1m35s\nNODE`,
+			`\n` + name(3) + ` +down +eu-central-1b +49 waiting.*\n` + name(2) + ` +up .*\n` + name(1) + ` +up .*\n` + name(0) + ` +up +eu-central-1a +70\+1 .*25`,
+		} {
+			require.Regexp(t, want, text)
+		}
+		require.Contains(t, Plain(s, 0), "warning about level\n")
+	}
 }
 
 // TestMembersThatDoNotRespond checks the names of silent coordinators and gateways, and the errors of nodes.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -16,9 +17,12 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 )
 
-const eventsHelp = `Print the newest 4096 events: members that started or failed, failovers, moves, operations and settings. With
---follow, the command prints new events until Ctrl-C. It continues after failures of gateways (give several with
---addr) and coordinators, and neither loses nor repeats an event. With -o json, each event is one line.`
+const eventsHelp = `Print the newest 4096 events: members that started or failed, failovers, operations and settings. A change has a few
+lines: its begin, its progress, what it waits for, and its end. --moves adds the single moves and handovers.
+
+With --follow, the command prints new events until Ctrl-C. It continues after failures of gateways (give several with
+--addr) and coordinators, and neither loses nor repeats an event. With -o json, each event is one line, and the single
+moves are always included.`
 
 func newEvents() *cobra.Command {
 	var a eventsFlags
@@ -39,6 +43,7 @@ func newEvents() *cobra.Command {
 	f := cmd.Flags()
 	f.Uint64Var(&a.after, "after", 0, "only events after this ID")
 	f.IntVar(&a.last, "last", 0, "only the newest N events; 0: all")
+	f.BoolVar(&a.moves, "moves", false, "also print the single moves and handovers")
 	f.BoolVarP(&a.follow, "follow", "f", false, "also print new events, until Ctrl-C")
 	return cmd
 }
@@ -50,6 +55,12 @@ type eventsFlags struct {
 	after  uint64
 	last   int // 0: all
 	follow bool
+	moves  bool
+}
+
+// hides reports whether e is left out.
+func (a *eventsFlags) hides(e api.Event) bool {
+	return e.IsStep() && !a.moves && a.format != output.JSON
 }
 
 func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a *eventsFlags) error {
@@ -61,9 +72,12 @@ func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a *eve
 		if lost {
 			fmt.Fprintln(cmd.ErrOrStderr(), "kring: some events before the next one are no longer remembered")
 		}
+		if a.hides(e) {
+			return nil
+		}
 		return printEvent(cmd.OutOrStdout(), a.format, &e)
 	}
-	events := known.Events
+	events := slices.DeleteFunc(known.Events, a.hides)
 	if a.last > 0 && len(events) > a.last {
 		events, known.Lost = events[len(events)-a.last:], false
 	}

@@ -32,3 +32,14 @@ func TestEvents(t *testing.T) {
 	require.Equal(t, exit.Usage, code)
 	require.Contains(t, errs, "must not be negative")
 }
+
+func TestSingleMovesAreShownOnRequest(t *testing.T) {
+	addr, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		require.NoError(t, json.NewEncoder(w).Encode(api.Events{Events: []api.Event{{ID: 1, Type: "operation"}, {ID: 2, Type: "moves"}, {ID: 3, Type: "handover"}}}))
+	})
+	for flags, lines := range map[string]int{"": 1, "--last 1": 1, "--moves": 3, "-o json": 3} {
+		_, out, errs := kring(strings.Fields("events --addr " + addr + " " + flags)...)
+		require.Equal(t, lines, strings.Count(out, "\n"), "%s: %s", flags, errs)
+	}
+}

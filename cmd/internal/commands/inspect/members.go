@@ -17,8 +17,9 @@ import (
 const membersHelp = `List the coordinators, nodes and gateways with their addresses, state and load.
 
 The coordinators decide whether a node is up or down. A "suspect" node is late with its heartbeats and may be declared
-down soon; a "leaving" one is shutting down cleanly. No request waits for a "sidelined" one. COPIES counts in-sync
-copies, and those of a sidelined node; the number after + counts those that are catching up. If the cluster has
+down soon; a "leaving" one is shutting down cleanly. No request waits for a "sidelined" one, or one that is "full". A
+"drained" node has given all its copies away. COPIES counts in-sync copies, and those of a sidelined node; the number
+after + counts those that are catching up. The copies of a node that is down or full are "waiting". If the cluster has
 groups, GROUP shows which nodes share their partitions.`
 
 func newMembers() *cobra.Command {
@@ -31,6 +32,7 @@ func newMembers() *cobra.Command {
 }
 
 func printMembers(w io.Writer, m *api.Members) error {
+	m.Describe(nil)
 	var rows [][]string
 	grouped := slices.ContainsFunc(m.Nodes, func(n api.Node) bool { return n.Group > 0 })
 	// withGroup inserts a cell after that of the zone.
@@ -71,23 +73,12 @@ func printMembers(w io.Writer, m *api.Members) error {
 	return err
 }
 
-// nodeState returns the node's state in the partition map, and whether the coordinators see it as leaving or suspect.
+// nodeState returns the node's label, and whether it avoids primaries.
 func nodeState(n *api.Node) string {
-	switch {
-	case n.Report == nil || n.State == "down":
-		return n.State
-	case n.Report.Leaving:
-		return n.State + ", leaving"
-	case n.Report.Suspect:
-		return n.State + ", suspect"
-	case n.Standing == "full":
-		return n.State + ", full"
-	case n.Sidelined:
-		return n.State + ", sidelined"
-	case n.Standing == "reluctant":
-		return n.State + ", reluctant"
+	if n.Standing == "reluctant" && n.Label == "up" {
+		return "up, reluctant"
 	}
-	return n.State
+	return n.Label
 }
 
 // copiesText returns how many copies of a node are in sync, how many are sidelined, and how many more are catching up.
@@ -98,6 +89,8 @@ func copiesText(n *api.Node) string {
 	}
 	behind := n.Report.JoiningCopies - n.Report.StandbyCopies
 	switch aside := n.SidelinedCopies(); {
+	case n.WaitingCopies > 0:
+		return strings.TrimPrefix(fmt.Sprintf("%s, %d waiting", text, n.WaitingCopies), "0, ")
 	case aside > 0 && behind > 0:
 		return strings.TrimPrefix(fmt.Sprintf("%s, %d sidelined (%d behind)", text, aside, behind), "0, ")
 	case aside > 0:

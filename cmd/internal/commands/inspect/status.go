@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/ring/concern"
 )
@@ -51,11 +53,31 @@ func newStatus() *cobra.Command {
 	return cli.Look[api.Cluster]{
 		Use: "status", Short: "Show cluster health", Long: statusHelp,
 		Example:   "  kring status\n  kring status -o json | jq .health\n  kring status -o json | jq '.problems[] | select(.kind == \"offline\")'",
-		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.ClusterPath), Table: printStatus,
+		Arguments: cli.Arguments(0, 0, "no arguments"), Request: cli.Document(api.ClusterPath), Instead: showStatus,
 	}.Command()
 }
 
-func printStatus(w io.Writer, c *api.Cluster) error {
+// showStatus prints the table, which also needs the limits of moves. Without a leader they are unknown, and the health says so.
+func showStatus(cmd *cobra.Command, flags *cli.ClientFlags, format string) (bool, error) {
+	if format == output.JSON {
+		return false, nil
+	}
+	return true, flags.Call(cmd, func(ctx context.Context, client *rest.Client) error {
+		c, err := client.Cluster(ctx)
+		if err != nil {
+			return err
+		}
+		var more [][]string
+		if c.Formed && c.Health != api.HealthUnknown {
+			if r, err := cli.Within(ctx, time.Second, client.Rebalance); err == nil && r.Settings.Paused {
+				more = append(more, []string{"moves", "paused, except for repair: kring rebalance resume"})
+			}
+		}
+		return printStatus(cmd.OutOrStdout(), c, more...)
+	})
+}
+
+func printStatus(w io.Writer, c *api.Cluster, more ...[]string) error {
 	rows := output.FoldedRows("health", c.Summary())
 	add := func(name, format string, args ...any) {
 		rows = append(rows, []string{name, fmt.Sprintf(format, args...)})
@@ -74,7 +96,7 @@ func printStatus(w io.Writer, c *api.Cluster) error {
 	if c.Primaries != nil {
 		rows = append(rows, output.FoldedRows("primaries", cli.PrimariesText(c.Primaries))...)
 	}
-	rows = append(rows, balanceRows(c.Balance)...)
+	rows = slices.Concat(rows, more, balanceRows(c.Balance))
 	now := time.Now()
 	rows = append(rows, standbyRows(c.Standby, now)...)
 	rows = append(rows, backupRows(c.Backups, now)...)
@@ -161,7 +183,7 @@ func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 	}
 	switch behind := n.JoiningCopies - n.StandbyCopies; {
 	case behind > 0 && (n.Kind == "down" || n.Kind == "full"):
-		text += fmt.Sprintf(", %d to catch up", behind)
+		text += fmt.Sprintf(", %d waiting", behind)
 	case behind > 0:
 		text += fmt.Sprintf(", %d catching up", behind)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -41,7 +43,7 @@ func TestStatusDuringAFailureFitsATerminal(t *testing.T) {
 	require.NoError(t, printStatus(&out, &c))
 	text := out.String()
 	for _, line := range []string{
-		"n1                down for 1m30s, 614 copies, 10 to catch up", "n2                suspect: no heartbeat for 600ms, 300 copies",
+		"n1                down for 1m30s, 614 copies, 10 waiting", "n2                suspect: no heartbeat for 600ms, 300 copies",
 		"n3                joining, 500 copies, 128 catching up", "offline           3, for up to 7s: 5-7",
 		"leaderless        1, for up to 300ms: 9", "clash             node n2 runs at 10.0.0.2:7202 and 10.0.0.9:7202",
 	} {
@@ -73,4 +75,14 @@ func TestWaitSaysWhatItWaitsFor(t *testing.T) {
 	_, _, err := look(t.Context())
 	require.Error(t, err)
 	require.Equal(t, "waiting: refused\n", out.String())
+}
+
+func TestStatusSaysThatMovesArePaused(t *testing.T) {
+	addr, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, err := w.Write([]byte(`{"health":"healthy","formed":true,"coordinators_reachable":true,"settings":{"paused":true}}`))
+		require.NoError(t, err)
+	})
+	_, out, errs := kring("status", "--addr", addr)
+	require.Regexp(t, `moves +paused`, out, errs)
 }

@@ -1,6 +1,8 @@
 package operate
 
 import (
+	"strings"
+
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -82,7 +84,7 @@ the node's --weight, also after restarts, until you set it to "default".`,
 			if args[1] == asStarted {
 				return r, nil
 			}
-			n, err := parse.Uint(args[1], 32)
+			n, err := parse.Uint(strings.TrimSuffix(args[1], "%"), 32)
 			if err != nil || n == 0 {
 				return r, exit.Usagef("weight %q: write a whole number above 0, 100 is the common share; or default", args[1])
 			}

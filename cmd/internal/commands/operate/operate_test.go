@@ -305,3 +305,16 @@ func TestOperationsAndLimits(t *testing.T) {
 	_, out, _ = kring("rebalance", "--addr", addr)
 	require.Contains(t, out, "7          n3    n4  drain   snapshot")
 }
+
+func TestRebalanceSaysWhatLimitsTheMoves(t *testing.T) {
+	r := &api.Rebalance{MovesLeft: 3, GuardShare: 0.7, GuardMicros: 6200}
+	printed := func() string {
+		var b strings.Builder
+		require.NoError(t, printRebalance(&b, r))
+		return b.String()
+	}
+	require.Contains(t, printed(), "70% of the rate")
+	r.LimitedBy = "n2, which is busy with requests"
+	require.Contains(t, printed(), "Limited by n2, which is busy with requests\n")
+	require.NotRegexp(t, "70%|slow down", printed())
+}

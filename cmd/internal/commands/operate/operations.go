@@ -21,9 +21,9 @@ import (
 	"github.com/kringdb/kring/internal/parse"
 )
 
-const operationsHelp = `List the running operations and the newest 200 that have ended. Joins of nodes are operations too. With ID, show only
-that one. DONE follows the bytes. For an operation that is done, MOVED has all its moves, and MINIMUM those that it
-needed, with their time if all nodes had sent at the rate limit.`
+const operationsHelp = `List the running operations and the newest 200 that have ended. Joins of nodes are operations too, and nodes that join
+together share one line. With ID, show only that one. DONE follows the bytes. For an operation that is done, MOVED has
+all its moves, and MINIMUM those that it needed, with their time if all nodes had sent at the rate limit.`
 
 func newOperations() *cobra.Command {
 	return cli.Look[api.Operations]{
@@ -54,9 +54,9 @@ func printOperations(w io.Writer, v *api.Operations) error {
 		_, err := fmt.Fprintln(w, "No operations.")
 		return err
 	}
-	rows := make([][]string, len(v.Operations))
-	for i := range v.Operations {
-		rows[i] = operationRow(&v.Operations[i])
+	var rows [][]string
+	for _, op := range v.Changes() {
+		rows = append(rows, operationRow(&op))
 	}
 	return output.Rows(w, []string{"ID", "OPERATION", "STATE", "MOVED", "LEFT", "RATE", "ETA", "DONE", "MINIMUM", "STARTED", "MESSAGE"}, rows)
 }
@@ -65,6 +65,13 @@ func operationRow(op *api.Operation) []string {
 	row := []string{
 		strconv.FormatUint(op.ID, 10), operationText(&op.OperationRequest), op.State, "", "", "", "", "", "",
 		op.Started.Local().Format("Jan 2 15:04:05"), op.Message,
+	}
+	if op.Together != nil {
+		ids := make([]string, len(op.Together.Operations))
+		for i, id := range op.Together.Operations {
+			ids[i] = strconv.FormatUint(id, 10)
+		}
+		row[0] = strings.Join(ids, ",")
 	}
 	if op.Ended != nil && op.State == "done" {
 		row[2] += " after " + durationText(op.Ended.Sub(op.Started))
@@ -77,7 +84,7 @@ func operationRow(op *api.Operation) []string {
 	}
 	if p := op.Progress; p != nil {
 		total := max(op.CopiesTotal, p.CopiesLeft)
-		row[7] = fmt.Sprintf("%.0f%%", 100*op.Fraction())
+		row[7] = fmt.Sprintf("%d%%", op.Percent())
 		row[3] = fmt.Sprintf("%d of %d", total-p.CopiesLeft, total)
 		row[4] = output.Size(p.BytesLeft)
 		if p.BytesPerSecond > 0 {

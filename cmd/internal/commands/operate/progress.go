@@ -77,12 +77,12 @@ func (f *operateFlags) waitFor(ctx context.Context, cmd *cobra.Command, c *rest.
 			return nil, fmt.Errorf("operation %d continues (to undo it: kring operation cancel %d): %w", id, id, ctx.Err())
 		case err == nil:
 			op = now
-			b.show(op, "")
+			b.show(op.Whole(), "")
 		case rest.ExitCode(err) == exit.NotFound:
 			b.end()
 			return nil, err
 		default:
-			b.show(op, err.Error())
+			b.show(op.Whole(), err.Error())
 		}
 		if op.Ended != nil {
 			b.end()
@@ -102,7 +102,6 @@ func (f *operateFlags) waitFor(ctx context.Context, cmd *cobra.Command, c *rest.
 type bar struct {
 	w        io.Writer
 	terminal bool
-	most     int    // highest number of copies left so far, since plans change
 	told     string // the last line
 	at       time.Time
 }
@@ -132,9 +131,8 @@ func (b *bar) text(op *api.Operation, trouble string) string {
 	if op.Progress != nil {
 		left = op.Progress.CopiesLeft
 	}
-	b.most = max(b.most, op.CopiesTotal, left)
-	done := op.Fraction()
-	parts := []string{fmt.Sprintf("%3.0f%%", done*100), fmt.Sprintf("%d of %d copies", b.most-left, b.most)}
+	total, done := max(op.CopiesTotal, left), op.Fraction()
+	parts := []string{fmt.Sprintf("%3d%%", op.Percent()), fmt.Sprintf("%d of %d copies", total-left, total)}
 	if op.Ended == nil && left == 0 && op.Message != "" {
 		parts, done = nil, 0 // the operation waits, so there is no plan and no progress yet
 	}

@@ -177,7 +177,7 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 	}
 	lines := []string{fmt.Sprintf("clients       %.0f requests/s, p50 %s, p99 %s", r.Clients.RequestsPerSecond,
 		microsText(r.Clients.P50Micros), microsText(r.Clients.P99Micros))}
-	if r.GuardMicros > 0 {
+	if r.GuardMicros > 0 && r.LimitedBy == "" {
 		lines[0] += fmt.Sprintf("; above %s moves slow down", microsText(r.GuardMicros))
 	}
 	left := "nothing"
@@ -189,9 +189,15 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 		if r.EtaMillis > 0 {
 			left += fmt.Sprintf(", %s left", durationText(time.Duration(r.EtaMillis)*time.Millisecond))
 		}
-		left += fmt.Sprintf("; nodes may use %s of the rate", output.FinePercent(r.GuardShare))
+		if r.LimitedBy == "" {
+			left += fmt.Sprintf("; nodes may use %s of the rate", output.FinePercent(r.GuardShare))
+		}
 	}
-	lines = append(lines, "left          "+left, "")
+	lines = append(lines, "left          "+left)
+	if r.LimitedBy != "" {
+		lines = append(lines, "              Limited by "+output.Escape(r.LimitedBy))
+	}
+	lines = append(lines, "")
 	if _, err := fmt.Fprintln(w, strings.Join(lines, "\n")); err != nil {
 		return err
 	}
