@@ -101,6 +101,7 @@ func newNode() *cobra.Command {
 	settings.MayBeEmpty(f, "metrics")
 	flags.pprofFlag(f, "--metrics")
 	f.Uint32Var(&config.Weight, "weight", ring.DefaultWeight, "share of the data; 100 is the normal share")
+	settings.Shares(f, "weight")
 	return cmd
 }
 

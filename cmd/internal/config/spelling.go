@@ -49,6 +49,8 @@ func readerOf(f *pflag.Flag) (read func(string) (string, error), ok bool) {
 	switch {
 	case marked(f, isSize) && kind == "intSlice":
 		return each(size), true
+	case marked(f, isShare):
+		return share(kind), true
 	case marked(f, isSize):
 		return size, true
 	}
@@ -69,6 +71,18 @@ var readers = map[string]func(string) (string, error){
 	"stringSlice": func(s string) (string, error) { return joined(parse.List(s)) },
 	"uintSlice":   each(plain(natural(64), formatUint)),
 	"intSlice":    each(plain(integer, formatInt)),
+}
+
+// share returns a reader that also accepts a percentage. A fraction counts in ones, and a whole number in percent.
+func share(kind string) func(string) (string, error) {
+	return func(s string) (string, error) {
+		number, percent := strings.CutSuffix(strings.TrimSpace(s), "%")
+		if !percent || kind != "float64" {
+			return readers[kind](strings.TrimSpace(number))
+		}
+		f, err := parse.Float(strings.TrimSpace(number))
+		return strconv.FormatFloat(f/100, 'g', -1, 64), err
+	}
 }
 
 var size = plain(parse.Bytes, formatUint)
@@ -144,6 +158,7 @@ func shortDefault(f *pflag.Flag) string {
 // Annotations that mark flags.
 const (
 	emptyMeans = "kring_empty" // the flag's empty value differs from its default
+	isShare    = "kring_share" // the flag takes a share
 	isSize     = "kring_size"  // the flag takes a number of bytes, or a list of them
 )
 
@@ -153,6 +168,9 @@ func MayBeEmpty(flags *pflag.FlagSet, names ...string) { mark(flags, emptyMeans,
 
 // Sizes marks flags for numbers of bytes, so that they accept 4K and 2MiB.
 func Sizes(flags *pflag.FlagSet, names ...string) { mark(flags, isSize, names) }
+
+// Shares marks flags for shares, so that they accept 5%.
+func Shares(flags *pflag.FlagSet, names ...string) { mark(flags, isShare, names) }
 
 func mark(flags *pflag.FlagSet, what string, names []string) {
 	for _, name := range names {

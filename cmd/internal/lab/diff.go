@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
@@ -61,6 +62,7 @@ func newDiff() *cobra.Command {
 		},
 	}
 	cmd.Flags().Float64Var(&bound, "bound", 0.05, "by which part a figure may be worse")
+	config.Shares(cmd.Flags(), "bound")
 	cli.OutputFlag(cmd, &format)
 	return cmd
 }

@@ -39,7 +39,7 @@ func (f *experimentFlags) registerWithoutKeys(cmd *cobra.Command, data *experime
 	flags.DurationVar(&data.WarmUp, "warm-up", time.Second, "before each measurement")
 	flags.Uint64Var(&data.Seed, "seed", 1, "the same seed chooses the same operations")
 	flags.StringVar(&f.dir, "dir", "", "directory on a disk for the servers' data (the system's temporary one)")
-	flags.StringVar(&f.json, "json", "", "also write all figures to this file")
+	flags.StringVar(&f.json, "json", "", "also write all figures to this file (- for standard output)")
 	flags.StringVar(&f.markdown, "markdown", "", f.page().usage())
 	flags.BoolVar(&f.quiet, "quiet", false, "print the tables only")
 }
@@ -92,18 +92,26 @@ func (f *experimentFlags) inScratch(cmd *cobra.Command, name string, measure fun
 	}
 	ctx, stop := service.UntilSignal(cmd.Context())
 	defer stop()
+	stdout := cmd.OutOrStdout()
+	if f.json == "-" {
+		cmd.SetOut(cmd.ErrOrStderr()) // standard output has only the JSON
+	}
 	return inScratch(ctx, f.dir, name, func(dir string) error {
 		r, err := measure(ctx, dir)
 		if r == nil {
 			return err
 		}
-		return errors.Join(err, f.save(cmd, r, err == nil))
+		err = errors.Join(err, f.save(cmd, r, err == nil))
+		if f.json == "-" {
+			return errors.Join(err, r.WriteJSON(stdout))
+		}
+		return err
 	})
 }
 
 func (f *experimentFlags) save(cmd *cobra.Command, r experimentReport, complete bool) error {
 	failures := []error{r.WriteText(cmd.OutOrStdout())}
-	if f.json != "" {
+	if f.json != "" && f.json != "-" {
 		var data bytes.Buffer
 		failures = append(failures, r.WriteJSON(&data), os.WriteFile(f.json, data.Bytes(), 0o600))
 	}

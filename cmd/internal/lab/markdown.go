@@ -53,7 +53,7 @@ func (p markdownPage) update(text string) error {
 // checkWritable returns an error if the file of a flag cannot be written. It runs before the measurement, and keeps the
 // file's content.
 func checkWritable(flag, path string) error {
-	if path == "" {
+	if path == "" || path == "-" && flag == "json" {
 		return nil
 	}
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, pageMode)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/cli"
+	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
@@ -112,6 +113,7 @@ func newRun() *cobra.Command {
 	flags.StringVar(&f.distribution, "distribution", "", "of keys: uniform, zipfian, latest, hotspot (the workload's own unless given)")
 	flags.Float64Var(&f.hot.Keys, "hot-keys", bench.DefaultHot.Keys, "hotspot: share of the keys")
 	flags.Float64Var(&f.hot.Operations, "hot-operations", bench.DefaultHot.Operations, "hotspot: share of the operations that they get")
+	config.Shares(flags, "hot-keys", "hot-operations")
 	flags.Float64Var(&f.pace.Rate, "rate", 0, "open loop: operations a second")
 	f.sweep.register(cmd)
 	flags.IntVar(&f.closed, "closed", 0, "closed loop: workers (64 if neither this nor --rate is given)")
