@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/cli"
@@ -221,4 +222,60 @@ func TestPatternsAreExplained(t *testing.T) {
 	require.Contains(t, errs, "not a pattern: leave out the *")
 	_, _, errs = kring("token", "create", "shop", "--write", "users/*", "--addr", address, "--timeout", "10ms")
 	require.Contains(t, errs, "not a pattern")
+}
+
+// TestBothWaysToAskForJSON tries --json and -o json on every command that has one of them.
+func TestBothWaysToAskForJSON(t *testing.T) {
+	tried := 0
+	var visit func(cmd *cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		for _, sub := range cmd.Commands() {
+			visit(sub)
+		}
+		if cmd.Flag("json") == nil && cmd.Flag("output") == nil {
+			return
+		}
+		for _, flag := range []string{"--json", "-o json"} {
+			code, _, errs := kring(strings.Fields(strings.TrimPrefix(cmd.CommandPath(), "kring") + " " + flag + " --help")...)
+			require.Equal(t, exit.OK, code, "%s %s: %s", cmd.CommandPath(), flag, errs)
+			tried++
+		}
+	}
+	visit(newRoot())
+	require.Greater(t, tried, 40)
+
+	address, last := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, err := io.WriteString(w, `{"health":"healthy"}`)
+		require.NoError(t, err)
+	})
+	_, out, errs := kring("status", "--json", "--addr", address)
+	require.JSONEq(t, `{"health":"healthy"}`, out, errs)
+	kring("put", "k", "v", "--content-type", "--json", "--addr", address)
+	require.Equal(t, "--json", last.Header.Get("Content-Type"), "the value of a flag stays")
+}
+
+func TestSharesTakePercentages(t *testing.T) {
+	for _, test := range [][4]string{
+		{"bench diff", "bound", "5%", "0.05"}, {"bench diff", "bound", "0.1", "0.1"}, {"bench run", "hot-keys", "20%", "0.2"},
+		{"bench run", "hot-operations", "80 %", "0.8"}, {"node", "weight", "150%", "150"},
+	} {
+		cmd, _, err := newRoot().Find(strings.Fields(test[0]))
+		require.NoError(t, err)
+		require.NoError(t, cmd.Flags().Set(test[1], test[2]), test)
+		require.Equal(t, test[3], cmd.Flag(test[1]).Value.String(), test)
+	}
+	code, _, _ := kring("bench", "run", "--rate", "5%")
+	require.Equal(t, exit.Usage, code, "a rate is no share")
+}
+
+func TestHintsNameTheRightCommand(t *testing.T) {
+	for args, hint := range map[string]string{
+		"node add": "kring node --id", "node add n4 --host a": "kring node --id", "node list": "kring members", "node ls --json": "kring members",
+		"operation list": "kring operations",
+	} {
+		code, _, errs := kring(strings.Fields(args)...)
+		require.Equal(t, exit.Usage, code, args)
+		require.Contains(t, errs, hint, args)
+	}
 }

@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"os"
 	"strconv"
 	"strings"
@@ -29,7 +30,7 @@ func Arguments(least, most int, what string) cobra.PositionalArgs {
 		if len(args) >= least && len(args) <= most {
 			return nil
 		}
-		if most == 0 && cmd.HasAvailableSubCommands() {
+		if most == 0 && (cmd.HasAvailableSubCommands() || hintFor(cmd, args[0]) != "") {
 			return UnknownCommand(cmd, args[0])
 		}
 		got := strconv.Itoa(len(args))
@@ -47,8 +48,29 @@ var otherNames = map[string]string{
 	"inc": "incr", "scan": "ls", "dir": "ls", "find": "ls", "increment": "incr", "nodes": "members", "health": "status", "info": "status", "up": "dev", "server": "dev",
 }
 
+// hints say what to write in place of subcommands that other tools have.
+var hints = map[string]string{
+	"node add":       "a node joins when it starts: kring node --id ID --data DIR --join ADDRESS; in kring dev, use kring dev add",
+	"node list":      "use kring members",
+	"node status":    "use kring members",
+	"node remove":    "use kring remove NODE",
+	"node drain":     "use kring drain NODE",
+	"members list":   "use kring members",
+	"operation list": "use kring operations",
+	"operation show": "use kring operations ID",
+}
+
+// hintFor returns the hint for a subcommand that cmd lacks, or "".
+func hintFor(cmd *cobra.Command, name string) string {
+	name = strings.ToLower(name)
+	return hints[cmd.Name()+" "+cmp.Or(map[string]string{"ls": "list", "rm": "remove", "join": "add"}[name], name)]
+}
+
 // UnknownCommand returns the error for a name that no subcommand of cmd has. The error says what to write instead.
 func UnknownCommand(cmd *cobra.Command, name string) error {
+	if hint := hintFor(cmd, name); hint != "" {
+		return exit.Usagef("unknown command %q for %s: %s", name, cmd.CommandPath(), hint)
+	}
 	if cmd.HasParent() {
 		return exit.Usagef("unknown command %q for %s%s", name, cmd.CommandPath(), Suggestions(cmd, name))
 	}

@@ -39,6 +39,7 @@ func NewRoot(commands ...*cobra.Command) *cobra.Command {
 
 // Execute runs the command of root that args name, and returns the exit code.
 func Execute(root *cobra.Command, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	args = withJSON(root, args)
 	root.SetArgs(withNegatives(root, args))
 	root.SetIn(stdin)
 	root.SetOut(stdout)
@@ -78,7 +79,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	if !errors.As(err, &unknown) {
 		return exit.With(exit.Usage, err)
 	}
-	if args := cmd.Flags().Args(); len(args) > 0 && takesCommandsOnly(cmd) { // the flag belongs to an unknown command
+	if args := cmd.Flags().Args(); len(args) > 0 && (takesCommandsOnly(cmd) || hintFor(cmd, args[0]) != "") { // the flag belongs to an unknown command
 		return UnknownCommand(cmd, args[0])
 	}
 	if unknown.GetSpecifiedShortnames() != "" {
