@@ -35,6 +35,8 @@ func TestDemonstration(t *testing.T) {
 	d.UntilText("#story", "n4 takes a little from everyone")
 	d.awaitMoves("n4 has its share")
 
+	d.requireButtonsNearTheRing(t)
+
 	pid := d.dev.pidOf(t, "n2")
 	d.Click("Kill n2")
 	d.UntilText("#story", "n2 is down. Every key still answers")
@@ -76,6 +78,17 @@ func TestDemonstration(t *testing.T) {
 	again := startDev(t, "--nodes", "3", "--data", data)
 	require.Regexp(t, `(?s)\nn2 .*\nn3 .*\nn4 `, again.ok(t, "members"))
 	require.NotContains(t, again.stop(t), "  n1 ")
+}
+
+// requireButtonsNearTheRing looks at the page on a phone.
+func (d *dashboard) requireButtonsNearTheRing(t *testing.T) {
+	d.Resize(390, 844)
+	defer d.Resize(1440, 900)
+	d.UntilText("#handy", "Kill n4")
+	require.Regexp(t, `(?s)Add a node.*Make keys hot`, d.Text("#handy"))
+	var height float64
+	d.Eval(`document.querySelector('#handy').getBoundingClientRect().bottom - document.querySelector('#ring').getBoundingClientRect().top`, &height)
+	require.Less(t, height, 480.0, "the ring and the buttons fit on one screen")
 }
 
 // awaitMoves waits while an operation makes progress, until the chart has its mark.

@@ -39,6 +39,12 @@ func TestPictures(t *testing.T) {
 	d.Click("Start n2")
 	d.Click("Start n3")
 	d.UntilText("#status", "healthy")
+	d.Click("Make keys hot")
+	d.UntilText("#marks", "hot partitions")
+	d.pictures(directory, "hot")
+	d.UntilText("#plot", "rebalancing")
+	d.pictures(directory, "spread")
+	d.Click("Cool the keys")
 	d.Click("Plan to remove n1")
 	d.UntilText("#panel", "will move")
 	d.pictures(directory, "plan")
@@ -49,7 +55,7 @@ func TestPictures(t *testing.T) {
 
 // film records a join, a kill and a return. A frame stands for two seconds, and is shown for half a second.
 func (d *dashboard) film(path string) {
-	d.Resize(1280, 860)
+	d.Resize(1440, 900)
 	film := d.Film()
 	frames := func(least int, until string) {
 		for done := false; !done || least > 0; least-- {
@@ -79,7 +85,7 @@ func (d *dashboard) film(path string) {
 // copies has moved.
 func moved(percent int) string {
 	return `(p => p && 100 * parseInt(p[1].replaceAll(',', '')) >= ` + strconv.Itoa(percent) + ` * parseInt(p[2].replaceAll(',', '')))(
-		document.querySelector('#panel').innerText.match(/([\d,]+) of ([\d,]+) copies/))`
+		document.querySelector('#change').innerText.match(/([\d,]+) of ([\d,]+) copies/))`
 }
 
 // pictures takes pictures of the page in a desktop window, light and dark, and in a phone window. The change of colours

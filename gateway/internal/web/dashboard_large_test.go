@@ -84,7 +84,7 @@ func TestPageShowsALargeCluster(t *testing.T) {
 	requireFits(t, p, "nodes")
 
 	p.Click("Add a node")
-	shows("#panel", "Waiting for n", "3 of 4 copies")
+	shows("main", "Waiting for n", "3 of 4 copies")
 
 	p.Click("Activity")
 	shows(".hour", "up to 98.8k/s", "up to 12/s", "up to 4.1 ms", "MiB/s")

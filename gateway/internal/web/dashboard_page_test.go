@@ -103,7 +103,11 @@ func TestPageTellsWhatHappens(t *testing.T) {
 		{"repair", `more('n4'); down('n2', 40000); s.rebalance.moves_left = 12`, "n2 is down. Every key still answers", "missing copies: 12 to go"},
 		{"no repair", `more('n4'); down('n2', 40000)`, "n2 is down. Every key still answers", "No copy moves now"},
 		{"stalled join", `more('n4'); down('n4', 4000); run('join', 'n4', 3, 2)`, "n4 is down. The join waits", "2 copies still to move"},
-		{"join", `run('join', 'n3', 3, 1)`, "n3 takes a little from everyone", "3 of 12 copies move, all to the new node. The other 75% stay where they are."},
+		{
+			"join in groups", `run('join', 'n3', 4, 1); s.rebalance.nodes = [{ node: 'n3', copies_after: 3 }]`,
+			"n3 takes a little from everyone", "4 of 12 copies move, 3 of them to the new node. The other 67%",
+		},
+		{"join", `run('join', 'n3', 3, 1); s.rebalance.nodes = [{ node: 'n3', copies_after: 3 }]`, "n3 takes a little from everyone", "3 of 12 copies move, all to the new node. The other 75% stay where they are."},
 		{"drain", `run('drain', 'n3', 4, 4)`, "n3 hands its copies to the others", "4 of 12 copies move."},
 		{"paused", `run('drain', 'n3', 4, 3); s.operations[0].state = 'paused'`, "Moves are paused", "3 copies still to move"},
 		{"skew", `s.cluster.balance = { busiest: { node: 'n2', ratio: 2.3 } }`, "n2 has 2.30× its share of the load", "about 45 s"},
@@ -122,7 +126,7 @@ func TestPageTellsWhatHappens(t *testing.T) {
 				cluster: { health: 'healthy', partitions: {}, settings: { out_after_ms: 30000, min_in_sync: 2 } },
 				members: { nodes: ['n1', 'n2', 'n3'].map(node) }, rebalance: { settings: {}, moves_left: 0 } }
 			let silent = false
-			const down = (name, ago) => Object.assign(s.members.nodes.find(n => n.node === name), { state: 'down', report: { state_since: new Date(now - ago) } })
+			const down = (name, ago) => Object.assign(s.members.nodes.find(n => n.node === name), { state: 'down', label: 'down', report: { state_since: new Date(now - ago) } })
 			const more = name => { s.table.nodes.push(name); s.members.nodes.push(node(name)) }
 			const run = (kind, node, copies_total, copies_left) => s.operations.push({ kind, node, copies_total, state: 'running', progress: { copies_left } })
 			%s

@@ -37,10 +37,10 @@ func TestPageShowsProgressBesideForms(t *testing.T) {
 	h, p := start(t), browser.Open(t)
 	h.control.operations = []*kringv1.Operation{drainOfN3()}
 	p.Go("http://" + h.address)
-	p.UntilText("#panel", "In progress")
+	p.UntilText("#change", "n3 drains")
 	p.Click("Add a node")
 	p.UntilText("#panel", "Waiting for n4")
-	p.UntilText("#panel", "3 of 4 copies")
+	p.UntilText("#change", "3 of 4 copies")
 	require.Empty(t, p.Audit())
 }
 

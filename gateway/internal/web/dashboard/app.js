@@ -1,23 +1,24 @@
 // The page: what the viewer has selected, and how state and selection are drawn.
 
+import { changing, left, running } from './account.js'
 import { heavyPartitions, loadRatio, times, UNEVEN } from './balance.js'
 import { busy } from './busy.js'
-import { events, operations } from './changes.js'
+import { events, operations, present } from './changes.js'
 import { chart } from './chart.js'
-import { addNode, followDev, traffic } from './dev.js'
+import { addNode, followDev, handy, traffic } from './dev.js'
 import { fill, h } from './dom.js'
-import { call, now, silence, stale, start, state, unlock } from './feed.js'
+import { call, heavyNow, now, silence, stale, start, state, unlock } from './feed.js'
 import { hour } from './hour.js'
 import { freeName, joinForm } from './join.js'
 import { keys, route as routeKeys } from './keys.js'
 import { answer, spoken } from './lookup.js'
 import { members } from './members.js'
 import { figures, nodes } from './nodes.js'
-import { bar, button, focusOn } from './parts.js'
+import { bar, button, focusOn, zoneOf } from './parts.js'
 import { locate } from './place.js'
 import { ask, begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
-import { changing, compare, lacksCopies, lag, story } from './story.js'
+import { compare, lacksCopies, lag, story } from './story.js'
 import { clock, count, number, percent } from './text.js'
 import { route as routeUsage, usage } from './usage.js'
 
@@ -86,7 +87,7 @@ async function confirm() {
 
 const attempt = request => request.then(() => set({ error: '' }), e => set({ error: e.message }))
 const add = () => (state.cluster?.dev ? attempt(addNode()) : openForm({ name: freeName(), address: '' }))
-const change = (operation, verb) => attempt(call('POST', `v1/operations/${operation.id}/${verb}`))
+const change = ({ ids }, verb) => attempt(Promise.all(ids.map(id => call('POST', `v1/operations/${id}/${verb}`))))
 const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...state.rebalance?.settings, paused }))
 
 // --- What is drawn
@@ -100,7 +101,7 @@ function draw() {
   document.documentElement.classList.toggle('locked', Boolean(state.locked))
   document.title = state.cluster?.cluster_name ? `${state.cluster.cluster_name} · ${health}` : 'Kring'
   fill(element('status'), state.cluster?.cluster_name && h('span', { class: 'cluster' }, state.cluster.cluster_name), h('span', { class: `pill ${old ? 'bad' : tones[health] ?? ''}` }, health),
-    state.cluster?.standby && h('span', { class: 'pill' }, `standby, ${lag(state.cluster.standby, now())}`))
+    modes().map(text => h('span', { class: 'pill' }, text)))
   fill(element('live'), state.heard > 0 && (old ? `as of ${clock(state.at)}` : 'live'))
   const others = old ? (state.members?.gateways ?? []).map(g => g.address).filter(a => a && a !== location.host) : []
   fill(element('story'),
@@ -109,12 +110,23 @@ function draw() {
       !old && explanations(state.cluster)),
     compared && comparison(compared))
   if (element('spoken').textContent !== told.title) element('spoken').textContent = told.title // only what is new is read out
-  drawRing(told, compared)
+  drawRing(compared)
+  fill(element('handy'), phone.matches && handy(view.node, attempt))
+  fill(element('change'), state.table && present({ change, pauseAll }))
   fill(element('traffic'), traffic(attempt))
   drawChart()
   fill(element('tabs'), Object.entries(views).map(([id, name]) => h('a', { key: id, href: `#/${id}`, 'aria-current': view.tab === id && !view.form ? 'page' : undefined }, name)))
-  element('panel').inert = old && !state.locked
+  element('panel').inert = element('change').inert = old && !state.locked
   fill(element('panel'), view.error && h('p', { key: 'error', class: 'error', role: 'alert' }, view.error, ' ', button('Dismiss', () => set({ error: '' }))), panel())
+}
+
+const phone = matchMedia('(max-width: 640px)')
+phone.addEventListener('change', paint)
+
+// modes are the states of the cluster that its health does not show.
+function modes() {
+  const { standby, read_only: readOnly } = state.cluster ?? {}
+  return [standby ? `standby, ${lag(standby, now())}` : readOnly && 'read-only', state.rebalance?.settings.paused && 'moves paused'].filter(Boolean)
 }
 
 let plotWidth = 0, charted = ''
@@ -132,10 +144,9 @@ function drawChart() {
 function explanations(cluster) {
   const rows = [...(cluster?.waits ?? []).map(w => ({ tone: 'bad', reason: `${count(w.partitions.length, 'partition')}: ${w.reason}`, remedy: w.remedy })),
     ...(cluster?.concerns ?? []).map(c => ({ tone: c.degrades ? 'bad' : 'warn', reason: c.reason, remedy: c.remedy }))]
-  const most = 4
-  return rows.length > 0 && h('ul', { class: 'explanations', 'aria-label': 'Reasons and remedies' },
-    rows.slice(0, most).map(r => h('li', { class: r.tone }, r.reason, h('small', {}, `Remedy: ${r.remedy}`))),
-    rows.length > most && h('li', {}, `${rows.length - most} more: kring status`))
+  const most = 3, item = r => h('li', { class: r.tone }, r.reason, h('small', {}, `Remedy: ${r.remedy}`))
+  return rows.length > 0 && h('ul', { class: 'explanations', 'aria-label': 'Reasons and remedies' }, rows.slice(0, most).map(item),
+    rows.length > most && h('li', { key: 'more' }, h('details', {}, h('summary', {}, `${rows.length - most} more`), h('ul', {}, rows.slice(most).map(item)))))
 }
 
 // Each row shows on the ring what it counts: the keys of the node that joined or left, and those that hash mod nodes would move.
@@ -160,17 +171,15 @@ function tokenForm() {
 
 function panel() {
   if (state.locked) return tokenForm()
-  const { form, tab } = view, controls = { change, pauseAll }
-  if (form?.kind) return [planForm(form, { close: closeForm, confirm, change: c => { changeForm({ ...c, plan: null }); replan() } }), operations(false, controls)]
-  if (form) return [joinForm(form, { close: closeForm, change: changeForm }), operations(false, controls)]
-  if (tab === 'activity') return [hour(), operations(true, controls), busy({ changed: paint, point: lookUp }), events()]
+  const { form, tab } = view
+  if (form?.kind) return planForm(form, { close: closeForm, confirm, change: c => { changeForm({ ...c, plan: null }); replan() } })
+  if (form) return joinForm(form, { close: closeForm, change: changeForm })
+  if (tab === 'activity') return [hour(), operations({ change }), busy({ changed: paint, point: lookUp }), events()]
   if (tab === 'keys') return keys({ changed: paint, point: lookUp })
   if (tab === 'space') return usage({ changed: paint })
-  // In kring dev, the buttons of the nodes act at once. So no card may appear above them, and move them under the pointer.
-  const running = operations(false, controls), [above, below] = state.cluster?.dev ? [null, running] : [running, null]
-  return [figures(), above,
+  return [
     nodes({ selected: view.node, all: view.all }, { act: plan, select, add, attempt, point: pointAt, more: () => set({ all: !view.all }) }),
-    below, heavyPartitions(partition => set({ partition, key: '', node: '', modulo: false, point: null })), members(), events(6)]
+    figures(), heavyPartitions(partition => set({ partition, key: '', node: '', modulo: false, point: null })), members(), events(6)]
 }
 
 // What the pointer is on comes before what was selected.
@@ -187,20 +196,27 @@ function focus(compared) {
 // hubAtRest has the figure that the planner works on while keys are hot, and otherwise the partitions.
 function hubAtRest(table) {
   const { busiest, hot_partitions: hot = 0 } = state.cluster?.balance ?? {}, missing = lacksCopies(state)
-  if (busiest && !missing && (hot > 0 || busiest.ratio > UNEVEN)) return { title: times(busiest.ratio), lines: ['its share on the', 'busiest node'] }
-  return { title: number(table.size), lines: ['partitions', missing ? 'copies missing' : `${table.replicas} ${table.replicas > 1 ? 'copies' : 'copy'} each`] }
+  if (busiest && !missing && (hot > 0 || busiest.ratio > UNEVEN)) return { title: times(busiest.ratio), lines: ['busiest node', 'against its share'] }
+  return { title: number(table.size), lines: ['partitions', missing ? 'some lack copies' : `${table.replicas} ${table.replicas > 1 ? 'copies' : 'copy'} each`] }
 }
 
 // legend explains those marks of the ring that not every cluster has.
 function legend() {
-  const { busiest, hot_partitions: hot, large_partitions: large } = state.cluster?.balance ?? {}
-  return [busiest && 'Halo: load of a node', hot && 'Dots: hot partitions', large && 'Squares: large partitions',
-    state.members?.nodes.some(n => n.group) && 'Bands: groups of nodes'].map(text => (text ? h('li', { key: text }, text) : null))
+  const heavy = heavyNow(), grouped = state.members?.nodes.some(n => n.group)
+  return [zoned() ? 'Bands: zones' : grouped && 'Bands: groups of nodes', zoned() && grouped && 'Dashes: groups of the marked nodes', state.cluster?.balance?.busiest && 'Halo: load',
+    heavy.some(p => p.hot) && 'Dots: hot partitions', heavy.some(p => p.large) && 'Squares: large partitions'].map(text => (text ? h('li', { key: text }, text) : null))
+}
+
+const zoned = () => new Set(state.members?.nodes.map(zoneOf)).size > 1
+
+// hubOf has the progress of the newest change, or else the figure at rest.
+function hubOf(table) {
+  const c = running(state).find(one => one.copies_total), done = c?.progress?.percent ?? 0
+  return c ? { title: `${done}%`, lines: [`${number(c.copies_total - left(c))} of ${number(c.copies_total)}`, 'copies moved'], part: done / 100 } : hubAtRest(table)
 }
 
 let news = {} // what has changed since the ring was drawn last
-/** @param {import('./story.js').Story} told */
-function drawRing({ progress }, compared) {
+function drawRing(compared) {
   const { table } = state
   const at = focus(compared), canvas = element('ring')
   fill(element('answer'), answer(at.partition >= 0 && !view.point ? view.key : '', at.partition, lookUp))
@@ -211,12 +227,11 @@ function drawRing({ progress }, compared) {
   canvas.setAttribute('aria-valuetext', spoken(at.partition))
   canvas.dataset.node = table.nodes[at.node] ?? ''
   const shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share]))
+  const inZones = zoned(), bandOf = n => (inZones ? zoneOf(n) : n.group ? `group ${n.group}` : '')
   ring.show({
-    table, focus: at, changing: changing(state), heavy: state.cluster?.balance?.heavy ?? [],
-    members: new Map((state.members?.nodes ?? []).map(n => [n.node, { state: n.state, share: shares.get(n.node), group: n.group, load: loadRatio(n) }])),
-    hub: at.modulo ? { title: percent(at.modulo.part), lines: ['of all keys', 'would move'], part: at.modulo.part }
-      : progress ? { title: percent(progress.moved / progress.total), lines: [`${number(progress.moved)} of ${number(progress.total)}`, 'copies moved'], part: progress.moved / progress.total }
-      : hubAtRest(table),
+    table, focus: at, changing: changing(state), heavy: heavyNow(), zoned: inZones,
+    members: new Map((state.members?.nodes ?? []).map(n => [n.node, { state: n.label, share: shares.get(n.node), group: n.group, band: bandOf(n), load: loadRatio(n) }])),
+    hub: at.modulo ? { title: percent(at.modulo.part), lines: ['of all keys', 'would move'], part: at.modulo.part } : hubOf(table),
   }, news)
   news = {}
 }

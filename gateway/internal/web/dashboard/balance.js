@@ -21,18 +21,6 @@ export const heavyCount = ({ hot_partitions: hot, large_partitions: large }) => 
 /** @param {Api['HeavyPartition']} p */
 export const heavyText = p => [p.hot && `hot: load ${short(p.load)}/s`, p.large && `large: ${bytes(p.bytes)}`].filter(Boolean).join(', ')
 
-// whyFew says why a node has fewer primaries or copies than its weight suggests.
-/** @param {Api['Node']} n */
-export function whyFew(n) {
-  const { balance, primaries } = state.cluster ?? {}, heavy = balance?.heavy ?? []
-  const own = (kind, all = 0, has) => {
-    const listed = heavy.filter(p => p[kind]), mine = listed.filter(has).length
-    return mine > 0 && `${mine}${listed.length < all ? '+' : ''} ${kind}` // the list has only the heaviest
-  }
-  return [own('hot', balance?.hot_partitions, p => p.primary === n.node), own('large', balance?.large_partitions, p => p.nodes?.includes(n.node)),
-    n.standing === 'reluctant' && 'reluctant', !n.primaries && primaries?.zones?.length && primaries.zones[0] !== n.zone && 'zone not preferred'].filter(Boolean)
-}
-
 // heavyPartitions lists the hottest and the largest ones. show points at a partition on the ring.
 export function heavyPartitions(show) {
   const balance = state.cluster?.balance

@@ -1,46 +1,80 @@
-// Operations, with pause, resume and undo, and events.
+// What changes now, the operations with pause, resume and undo, and the events.
 
+import { changes, isOpen, left, running } from './account.js'
 import { h } from './dom.js'
 import { state } from './feed.js'
 import { bar, button, dot } from './parts.js'
-import { left, running } from './story.js'
-import { count, moment, number, percent, span } from './text.js'
+import { bytes, count, latency, list, moment, number, percent, short, span } from './text.js'
 
-const words = { // while it runs, and when it is done
-  join: ['joins', 'joined'], drain: ['drains', 'was drained'], undrain: ['gets its share back', 'got its share back'],
-  remove: ['is being removed', 'was removed'], replace: ['is being replaced', 'was replaced'],
-  set_weight: ['gets a new weight', 'got a new weight'], set_zone: ['moves to another zone', 'moved to another zone'],
-  set_replication: ['Number of copies changes', 'Number of copies changed'],
-  set_groups: ['Groups change', 'Groups changed'],
+const MOST = 3 // changes in the card; Activity has all
+
+const words = { // while it runs for one node, for several, and when it is done
+  join: ['joins', 'join', 'joined'], drain: ['drains', 'drain', 'drained'], undrain: ['gets its share back', '', 'got its share back'],
+  remove: ['is being removed', 'are being removed', 'left the cluster'], replace: ['is being replaced', '', 'was replaced'],
+  set_weight: ['gets a new weight', '', 'got a new weight'], set_zone: ['moves to another zone', '', 'moved to another zone'],
+  set_replication: ['Number of copies changes', '', 'Number of copies changed'],
+  set_groups: ['Groups change', '', 'Groups changed'],
 }
 const ends = { done: '', canceled: 'undone ', failed: 'failed ' }
+const remaining = millis => (millis ? `about ${span(Math.max(millis, 1000))} left` : '')
+const rate = perSecond => perSecond > 0 && `${bytes(perSecond)}/s`
+const joined = (...parts) => parts.filter(Boolean).join(' · ')
 
-// operations lists those that run, or all. change is called with an operation and what to do; pauseAll with whether to pause.
-export function operations(all, { change, pauseAll }) {
-  const listed = all ? (state.operations ?? []).slice(0, 50) : running(state), r = state.rebalance, paused = r?.settings.paused
-  if (!listed.length && !all && !paused) return null
-  return h('section', { key: 'operations', class: 'card operations' },
-    h('header', {}, h('h2', {}, all ? 'Operations' : 'In progress'),
-      (paused || Boolean(r?.moves_left)) && button(paused ? 'Resume all moves' : 'Pause all moves', () => pauseAll(!paused))),
-    !listed.length && h('p', { class: 'muted' }, all ? 'None yet. Add a node to start one.' : 'All moves except re-replication are paused.'),
-    h('ul', {}, listed.map(o => operation(o, change))),
-    r && r.moves_left > 0 && r.guard_share < 1 && !paused && h('p', { class: 'muted' }, `Moves use ${percent(r.guard_share)} of their rate, to keep client latency low.`))
+// present shows what changes now, what limits it, and what clients see. change is called with a change and what to do; pauseAll
+// with whether to pause.
+export function present({ change, pauseAll }) {
+  const open = running(state), r = state.rebalance, paused = r?.settings.paused, last = changes(state)[0]
+  const pause = (paused || open.length > 1 || !open.length && Boolean(r?.moves_left)) && button(paused ? 'Resume all moves' : 'Pause all moves', () => pauseAll(!paused))
+  const limit = !r ? '' : paused ? 'All moves except re-replication are paused.' : r.limited_by ? `Limited by ${r.limited_by}`
+    : r.moves_left > 0 && r.guard_share < 1 ? `Moves use ${percent(r.guard_share)} of their rate, to keep client latency low.` : ''
+  const unordered = r?.moves_left ? h('li', { key: 'moves' }, h('p', {}, h('span', {}, h('b', {}, count(r.moves_left, 'copy', 'copies')), ' to move'),
+    h('span', { class: 'eta' }, remaining(r.eta_ms)), pause), h('p', { class: 'progress' }, joined(`${bytes(r.bytes_left)} left`, rate(r.bytes_per_second))))
+    : h('li', { key: 'rest' }, h('p', {}, h('span', {}, h('b', {}, r ? 'No copies move' : 'Moves are not known')), pause),
+      last && h('p', { class: 'progress' }, h('span', {}, 'Last change: ', subject(last), `, ${ending(last)}`)))
+  return [h('ul', {}, open.length ? open.slice(0, MOST).map(c => operation(c, change)) : unordered),
+    open.length > MOST && h('a', { href: '#/activity' }, `${open.length - MOST} more`),
+    h('p', { class: 'limit' }, h('span', {}, limit), open.length > 0 && pause), r && clients(r.clients, open)]
 }
 
-/** @param {Api['Operation']} o */
-function operation(o, change) {
-  const open = o.state === 'running' || o.state === 'paused', [now, then] = words[o.kind] ?? [o.kind, o.kind]
-  const remaining = left(o), part = o.copies_total ? 1 - remaining / o.copies_total : 0
-  const what = [o.node && dot(o.node), o.node && h('b', {}, o.node), ` ${open ? now : then}`, o.by && [' by ', h('b', {}, o.by)]]
-  if (!open) return h('li', { key: o.id }, h('p', {}, h('span', {}, what), h('span', { class: 'muted' }, `${ends[o.state ?? ''] ?? ''}${moment(o.ended ?? o.started)}`)),
-    o.state === 'failed' && o.message && h('p', { class: 'muted' }, o.message))
-  const paused = o.state === 'paused', name = ` ${o.kind} of ${o.node ?? 'the cluster'}`
-  return h('li', { key: o.id, class: o.state },
-    h('p', {}, h('span', {}, what), h('span', { class: 'muted' }, paused ? 'paused' : o.progress?.eta_ms ? `about ${span(o.progress.eta_ms)} left` : ''),
-      button(paused ? 'Resume' : 'Pause', () => change(o, paused ? 'resume' : 'pause'), { 'aria-label': (paused ? 'Resume' : 'Pause') + name }),
-      button('Undo', () => change(o, 'cancel'), { 'aria-label': 'Undo' + name })),
-    h('p', { class: 'progress' }, bar(part), h('span', {}, o.copies_total ? `${number(o.copies_total - remaining)} of ${number(o.copies_total)} copies` : 'planning')),
-    o.message && h('p', { class: 'muted' }, o.message))
+// clients sets the latency beside its median in the minute before the oldest open change.
+/** @param {Api['Clients']} now */
+function clients({ requests_per_second: requests, p99_us: p99, errors_per_second: errors }, open) {
+  const began = Math.min(...open.map(c => Date.parse(c.started ?? '')))
+  const calm = state.hour.filter(p => p.p99 > 0 && p.at < began && p.at > began - 6e4).map(p => p.p99).sort((a, b) => a - b), before = calm[calm.length >> 1]
+  return h('p', { class: 'clients' }, h('b', {}, 'Clients: '), !requests && !errors ? 'no requests' : [
+    `${short(requests)} requests/s, p99 ${latency(p99)}${before ? ` (${latency(before)} before)` : ''}, `,
+    errors > 0 ? h('em', { class: 'down' }, `${short(Math.ceil(errors))} errors/s`) : 'no errors'])
+}
+
+// operations lists the newest ones.
+export function operations({ change }) {
+  const listed = changes(state).slice(0, 50)
+  return h('section', { key: 'operations', class: 'card operations' }, h('header', {}, h('h2', {}, 'Operations')),
+    !listed.length && h('p', { class: 'muted' }, 'None yet. Add a node to start one.'), h('ul', {}, listed.map(c => operation(c, change))))
+}
+
+/** @param {import('./account.js').Change} c */
+function subject(c) {
+  const verb = words[c.kind]?.[!isOpen(c) ? 2 : c.nodes.length > 1 ? 1 : 0] || c.kind
+  return [c.nodes.length === 1 && dot(c.nodes[0], isOpen(c)), h('b', {}, list(c.nodes)), ` ${verb}`, c.by && [' by ', h('b', {}, c.by)]]
+}
+
+/** @param {import('./account.js').Change} c */
+const ending = ({ state: is, moved, ended, started }) => joined(`${ends[is ?? ''] ?? ''}${moment(ended ?? started)}`,
+  moved?.copies && `${count(moved.copies, 'copy', 'copies')} (${bytes(moved.bytes)}) in ${span(moved.duration_ms ?? 0)}`)
+
+/** @param {import('./account.js').Change} c */
+function operation(c, change) {
+  if (!isOpen(c)) return h('li', { key: c.id }, h('p', {}, h('span', {}, subject(c)), h('span', { class: 'muted' }, ending(c))),
+    c.state === 'failed' && c.message && h('p', { class: 'muted' }, c.message))
+  const paused = c.state === 'paused', name = ` ${c.kind} of ${list(c.nodes) || 'the cluster'}`, { percent: done = 0, eta_ms: eta, bytes_per_second: speed } = c.progress ?? {}
+  return h('li', { key: c.id, class: c.state },
+    h('p', {}, h('span', {}, subject(c)), h('span', { class: 'eta' }, paused ? 'paused' : remaining(eta)),
+      button(paused ? 'Resume' : 'Pause', () => change(c, paused ? 'resume' : 'pause'), { 'aria-label': (paused ? 'Resume' : 'Pause') + name }),
+      button('Undo', () => change(c, 'cancel'), { 'aria-label': 'Undo' + name })),
+    h('p', { class: 'progress' }, bar(done / 100),
+      h('span', {}, c.copies_total ? joined(`${done}%`, `${number(c.copies_total - left(c))} of ${number(c.copies_total)} copies`, rate(speed)) : 'planning')),
+    c.message && !state.rebalance?.settings.paused && h('p', { class: 'obstacle' }, c.message))
 }
 
 // events lists the newest first: a few without single steps, or all that the page keeps.

@@ -1,26 +1,34 @@
-// Requests and their latency in the last minutes, with a mark for each node that joined or failed, and for each finished move.
+// Requests and their latency in the last minutes, with marks for the changes of the cluster and their causes.
 
+import { changes } from './account.js'
 import { h } from './dom.js'
 import { state } from './feed.js'
-import { clock, latency, short } from './text.js'
+import { clock, count, latency, short } from './text.js'
 
 const WINDOW = { least: 6e4, most: 18e4 } // ms; it grows with the figures
 const GAP = { second: 4e3, hour: 15e3 } // ms; where figures are missing for longer, the line has a gap
 const LEFT = 50, RIGHT = 6
-const LANES = 3, LANE = 13, LETTER = 6.4 // of the labels of marks, in pixels
-const PLOT = 76, BETWEEN = 24
+const LANES = 2, LANE = 13, LETTER = 7 // of the labels of marks, in pixels
+const PLOT = 46, BETWEEN = 28
 
-const marked = { node_joined: ['joins', 'plain'], node_down: ['fails', 'bad'], node_up: ['returns', 'good'], sidelined: ['is sidelined', 'bad'], returned: ['is back', 'good'] }
-const finished = { join: 'has its share', undrain: 'has its share', drain: 'is drained', remove: 'is removed', replace: 'is replaced' }
+const marked = { node_down: ['fails', 'bad'], node_up: ['returns', 'good'], sidelined: ['is sidelined', 'bad'], returned: ['is back', 'good'] }
+const begun = { join: ['joins', 'join'], drain: ['drains', 'drain'], remove: ['leaves', 'leave'] } // of one node, and of several
+const finished = { join: ['has its share', 'have their shares'], undrain: ['has its share'], drain: ['is drained', 'are drained'], remove: ['is removed', 'are removed'],
+  replace: ['is replaced'] }
+
+const sentence = ({ nodes }, [one, several]) => (nodes.length > 1 ? `${count(nodes.length, 'node')} ${several}` : `${nodes[0]} ${one}`)
 
 // marks lists what happened between two times, oldest first. The nodes that have formed the cluster get no mark.
-/** @param {import('./feed.js').State} state */
-function marks({ events, operations }, from, to) {
-  const formed = events.find(e => e.type === 'formed')?.id ?? 0
+function marks(from, to) {
+  const { events, history } = state, formed = events.find(e => e.type === 'formed')?.id ?? 0, all = changes(state)
+  const mark = (time, text, tone) => ({ at: new Date(time).getTime(), text, tone })
   return [
-    ...events.filter(e => e.type in marked && e.id > formed).map(e => ({ at: Date.parse(e.time), text: `${e.node} ${marked[e.type][0]}`, tone: marked[e.type][1] })),
-    ...(operations ?? []).filter(o => o.state === 'done' && o.ended)
-      .map(o => ({ at: Date.parse(o.ended ?? ''), text: o.kind in finished ? `${o.node} ${finished[o.kind]}` : 'moves done', tone: 'good' })),
+    ...events.filter(e => e.type in marked && e.id > formed).map(e => mark(e.time, `${e.node} ${marked[e.type][0]}`, marked[e.type][1])),
+    ...history.filter((p, i) => p.hot && history[i - 1]?.known && !history[i - 1].hot).map(p => mark(p.at, 'hot partitions', 'warn')),
+    // Of the events about rebalancing, only those for heavy partitions have a count.
+    ...events.filter(e => e.type === 'rebalance' && e.count).map(e => mark(e.time, 'rebalancing', 'good')),
+    ...all.filter(c => c.kind in begun).map(c => mark(c.started, sentence(c, begun[c.kind]), 'plain')),
+    ...all.filter(c => c.state === 'done').map(c => mark(c.ended, c.kind in finished ? sentence(c, finished[c.kind]) : 'moves done', 'good')),
   ].filter(m => m.at >= from && m.at <= to).sort((a, b) => a.at - b.at).slice(-40)
 }
 
@@ -45,8 +53,8 @@ function rates(values) {
 // Latencies are on a logarithmic scale, because a failover takes a thousand times as long as a read.
 function latencies(values) {
   const high = Math.max(5, ...values.map(v => Math.ceil(Math.log10(v)))), low = Math.min(3, ...values.map(v => Math.floor(Math.log10(v))))
-  const ticks = Array.from({ length: high - low + 1 }, (_, i) => 10 ** (low + i))
-  return { ticks, text: v => latency(v).replace('.0 ', ' '), part: v => (Math.log10(v) - low) / (high - low) }
+  const ticks = (high - low) % 2 ? [low, high] : [low, (low + high) / 2, high] // more would touch
+  return { ticks: ticks.map(power => 10 ** power), text: v => latency(v).replace('.0 ', ' '), part: v => (Math.log10(v) - low) / (high - low) }
 }
 
 // labels puts each label into a lane where it covers no other. The newest come first; a label without room is left out.
@@ -61,7 +69,7 @@ function labels(all, x, width) {
 
 // chart draws the time until now into so many pixels.
 export function chart(width, now) {
-  const all = points(now - WINDOW.most), from = Math.min(now - WINDOW.least, all[0]?.at ?? now), shown = marks(state, from, now)
+  const all = points(now - WINDOW.most), from = Math.min(now - WINDOW.least, all[0]?.at ?? now), shown = marks(from, now)
   const x = at => +(LEFT + (width - LEFT - RIGHT) * (at - from) / (now - from)).toFixed(1)
   const tops = [LANES * LANE + 20, LANES * LANE + 20 + PLOT + BETWEEN], bottom = tops[1] + PLOT
   const plot = (top, name, scale, lines) => {

@@ -69,6 +69,19 @@ export function slowOrHeal(node, attempt) {
     title: verb === 'slow' && `${dev.known.processes ? 'Its process runs 20 ms of each 100 ms' : 'Each sync of its disk takes 100 ms'}. Start the traffic, and watch the latency` })
 }
 
+// handy has the buttons of the demonstration for a phone, where the table of nodes is far below the ring. They act on the selected
+// node, or else on one that is stopped, or on the last one.
+export function handy(selected, attempt) {
+  if (!dev.known) return null
+  const { running, traffic: { phase, hot_keys: hot } } = dev.known, names = (state.table?.nodes ?? []).filter(name => Object.hasOwn(running, name))
+  const node = names.includes(selected) ? selected : names.find(name => !running[name]) ?? names.at(-1), on = phase === 'loading' || phase === 'running'
+  const press = (text, act, disabled = false) => button(text, () => attempt(act()), { disabled: dev.busy || disabled })
+  return [press('Add a node', addNode),
+    node && press(`${running[node] ? 'Kill' : 'Start'} ${node}`, () => order('POST', `members/${encodeURIComponent(node)}/${running[node] ? 'kill' : 'start'}`)),
+    on ? press(hot ? 'Cool the keys' : 'Make keys hot', () => order(hot ? 'DELETE' : 'PUT', 'traffic/hot'), phase !== 'running')
+      : press('Start traffic', () => order('PUT', 'traffic'), phase === 'checking')]
+}
+
 // outlook says what the viewer can expect while keys are hot.
 function outlook(seconds) {
   const { balance, level } = state.cluster ?? {}, ratio = balance?.busiest?.ratio

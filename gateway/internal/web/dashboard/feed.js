@@ -6,12 +6,13 @@ const RETRY = 1000        // ms before a stream that the browser has given up is
 const REOPEN = 12000      // ms of silence before a stream is replaced that did not end
 const KEPT = { history: 200, hour: 360, events: 500 }
 const POINT = 10000       // ms between two points of the last hour
+const LEAST_HOT = 5       // requests a second
 const NONE = []
 
 /**
  * @typedef {{version: number, replicas: number, size: number, nodes: string[], primary: Int16Array, copies: number[][], joining: number[][], held: number[],
  *   sidelined: Set<number>}} Table
- * @typedef {{at: number, known?: boolean, requests: number, errors: number, p99: number, moving: number}} Point
+ * @typedef {{at: number, known?: boolean, requests: number, errors: number, p99: number, moving: number, hot?: boolean}} Point
  * @typedef {{table: Table?, cluster: Api['Cluster']?, members: Api['Members']?, rebalance: Api['Rebalance']?, operations: Api['Operation'][]?,
  *   events: (Api['Event'] & {steps?: number, from?: string})[], history: Point[], hour: Point[],
  *   heard: number, alive: number, lost: boolean, at: number, locked: string}} State
@@ -36,6 +37,12 @@ let changed = () => {}
 export const silence = () => performance.now() - state.heard
 export const stale = () => state.heard > 0 && (state.lost || performance.now() - state.alive > STALE)
 export const now = () => state.at + silence() // by the gateway's clock: the viewer's may be wrong
+
+// heavyNow has the partitions that are hot or large now. The planner remembers a hot one for a while after it has cooled.
+export function heavyNow() {
+  const { heavy = [], load = 0 } = state.cluster?.balance ?? {}, ordinary = load / (state.table?.size ?? 1)
+  return heavy.map(p => ({ ...p, hot: p.hot && p.load >= Math.max(2 * ordinary, LEAST_HOT) })).filter(p => p.hot || p.large)
+}
 
 const take = {
   // Partitions name nodes by their place in `nodes`. held counts the copies of each node, sidelined copies included.
@@ -66,7 +73,7 @@ const take = {
     state.at = Date.parse(time)
     const r = state.rebalance
     state.history.push({ at: state.at, known: Boolean(r), requests: r?.clients.requests_per_second ?? 0, errors: Math.ceil(r?.clients.errors_per_second ?? 0),
-      p99: r?.clients.p99_us ?? 0, moving: r?.bytes_per_second ?? 0 })
+      p99: r?.clients.p99_us ?? 0, moving: r?.bytes_per_second ?? 0, hot: heavyNow().some(p => p.hot) })
     if (state.history.length > KEPT.history) state.history.shift()
     if (r && state.at - (state.hour.at(-1)?.at ?? 0) >= POINT) {
       state.hour.push(...state.history.slice(-1))
@@ -78,9 +85,9 @@ const take = {
   },
   history({ points }) { state.hour = points.map(([at, requests, errors, p99, moving]) => ({ at: at * 1000, requests, errors, p99, moving })) },
   happened(event) {
-    const last = state.events.at(-1), step = ['moves', 'handover', 'rebalance'].includes(event.type) && event.count > 0
-    if (step && last?.steps) Object.assign(last, { steps: last.steps + event.count, time: event.time, id: event.id })
-    else state.events.push(step ? { id: event.id, type: 'steps', steps: event.count, from: event.time, time: event.time } : event)
+    const last = state.events.at(-1), step = event.type === 'moves' || event.type === 'handover'
+    if (step && last?.steps) Object.assign(last, { steps: last.steps + (event.count ?? 1), time: event.time, id: event.id })
+    else state.events.push(step ? { id: event.id, type: 'steps', steps: event.count ?? 1, from: event.time, time: event.time } : event)
     if (state.events.length > KEPT.events) state.events.shift()
     changed({})
   },

@@ -1,6 +1,7 @@
 // The still part of the ring: a tick for each partition, coloured by its primary, two thin bands for the other replicas, a fringe for
 // moving copies, and threads from the nodes to the partitions of which they are the primary. Drawn again only when it changes.
 
+import { crowded } from './colours.js'
 import { copiesOf } from './feed.js'
 
 const TURN = 2 * Math.PI
@@ -47,7 +48,7 @@ export function drawMap(pen, view) {
     pen.fill(path)
   }
   drawThreads(pen, view, aside)
-  drawHeavy(pen, view, aside)
+  drawHeavy(pen, view)
   pen.globalAlpha = 1
   drawScale(pen, view)
 }
@@ -94,13 +95,13 @@ function drawThreads(pen, { table, shape, colour, seat, focus, changing }, aside
 }
 
 // drawHeavy marks each hot partition with a dot and a strong thread to its primary, and each large one with a square.
-function drawHeavy(pen, { table, shape, colour, ink, seat, focus, heavy }, aside) {
+function drawHeavy(pen, { table, shape, colour, ink, seat, focus, heavy }) {
   const { centre, inner, outer, small } = shape, size = small ? 4 : 6
   for (const { partition, hot, large } of heavy) {
     if (partition >= table.size) continue
     const node = table.primary[partition], a = angle(partition + .5, table.size), at = r => [centre + r * Math.cos(a), centre + r * Math.sin(a)]
-    pen.globalAlpha = focus.partition >= 0 && focus.partition !== partition || aside(node) ? .2 : 1
-    pen.fillStyle = pen.strokeStyle = colour(node)
+    pen.globalAlpha = focus.partition >= 0 && focus.partition !== partition || focus.node >= 0 && node !== focus.node ? .2 : 1
+    pen.fillStyle = pen.strokeStyle = crowded(table.nodes) ? ink('warn') : colour(node)
     if (hot && node >= 0) {
       pen.lineWidth = small ? 2 : 3
       pen.beginPath()

@@ -1,14 +1,17 @@
-// The Nodes view: five figures, what is changing, and the nodes with their copies, bytes and load against their shares.
+// The Nodes view: the nodes with their copies, bytes and load against their shares, and five figures.
 
-import { UNEVEN, whyFew } from './balance.js'
+import { changing } from './account.js'
+import { UNEVEN } from './balance.js'
 import { inOrder } from './colours.js'
 import { added, dev, killOrStart, slowOrHeal } from './dev.js'
 import { h } from './dom.js'
 import { now, state } from './feed.js'
-import { bar, button, dot, spark } from './parts.js'
+import { bar, button, dot, spark, zoneOf } from './parts.js'
 import { bytes, count, latency, moment, number, short, span } from './text.js'
 
-const FEW = 12 // of more nodes, those that need a look come first, and the others on request
+const FEW = 12  // of more nodes, the others are shown on request
+const LONG = 6  // characters of a name
+const FIXED = 6 // of more nodes, those that need a look come first. Fewer keep their places, and so do their buttons
 
 export function figures() {
   const r = state.rebalance, shares = (r?.nodes ?? []).filter(n => n.share > 0), balance = state.cluster?.balance
@@ -30,80 +33,79 @@ const heldBy = name => state.table?.held[state.table.nodes.indexOf(name)]
 
 const errors = perSecond => (perSecond < 1 ? 'errors' : `${short(perSecond)} errors/s`)
 
-/** @param {Api['Node']} n */
-const condition = n => {
-  if (n.state !== 'up') return [n.state, n.state]
-  if (n.report?.leaving) return ['draining', 'stopping']
-  if (n.report?.suspect) return ['down', 'not responding']
-  if (n.standing === 'full') return ['down', 'disk full']
-  if (n.sidelined) return ['draining', 'sidelined']
-  return n.report?.joining_copies ? ['joining'] : []
-}
+const tones = { down: 'down', suspect: 'down', full: 'down', leaving: 'draining', sidelined: 'draining', draining: 'draining' }
 
-// catchingUp counts the copies of a node that are neither in sync nor sidelined.
+// catchingUp counts the copies of a node that are neither in sync, nor sidelined, nor waiting.
 /** @param {Api['Node']} n */
-const catchingUp = n => (state.table?.sidelined.has(state.table.nodes.indexOf(n.node)) ? 0 : n.report?.joining_copies ?? 0)
+const catchingUp = n => (n.waiting_copies || state.table?.sidelined.has(state.table.nodes.indexOf(n.node)) ? 0 : n.report?.joining_copies ?? 0)
 
 // gauges returns the cell of a node for one amount, with a bar and a mark at its share. All bars have one scale, of least or more.
 /** @param {Api['Node'][]} all @param {(n: Api['Node']) => (number | undefined)[]} of */
 function gauges(all, of, text, least, classes) {
   const most = 1.1 * Math.max(least, ...all.flatMap(of).map(amount => amount ?? 0))
-  return n => {
+  return (n, more) => {
     const [amount, share] = of(n)
     return h('td', { class: classes, title: share !== undefined && `Its share is ${text(share)}` }, amount === undefined ? '–'
-      : [h('span', {}, text(amount)), bar(amount / most, { name: n.node, mark: share ? share / most : undefined })])
+      : [h('span', {}, text(amount)), more, bar(amount / most, { name: n.node, mark: share ? share / most : undefined })])
   }
 }
 
-// urgency orders a long list. During a move most nodes receive copies, and they must not hide a node that fails.
-/** @param {Api['Node']} n */
-function urgency(n) {
-  const [tone] = condition(n)
-  if (tone === 'down') return 4
-  if (n.report?.load?.errors_per_second) return 3
-  return tone === 'joining' ? 1 : tone ? 2 : 0
+// urgency orders a long list: ill nodes, and then those of a change. During a move most nodes receive copies, so that does not count.
+/** @param {Api['Node']} n @param {Set<string>} parts */
+function urgency(n, parts) {
+  if (tones[n.label] === 'down') return 4
+  if (n.report?.load?.errors_per_second || n.label === 'sidelined' || n.label === 'leaving') return 3
+  return parts.has(n.node) ? 2 : n.label === 'up' ? 0 : 1
 }
 
 // nodes lists them. act is called with the kind of operation and the node, select with a name.
 export function nodes({ selected, all }, { act, add, select, point, more, attempt }) {
-  const known = state.members?.nodes ?? [], shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share]))
-  const measured = known.some(n => n.amounts), reported = n => (n.state === 'down' ? undefined : n.report?.load)
+  const known = state.members?.nodes ?? [], shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share])), parts = changing(state)
+  const measured = known.some(n => n.amounts), placed = known.some(n => n.zone || n.group)
+  const reported = n => (n.label === 'down' ? undefined : n.report?.load), amounts = n => (n.label === 'down' ? undefined : n.amounts)
   const requests = load => load && load.reads_per_second + load.writes_per_second
-  const cells = [gauges(known, n => [heldBy(n.node) ?? n.copies, shares.get(n.node)], number, 1, 'share'),
-    gauges(known, n => [n.amounts?.bytes, n.amounts?.bytes_share], bytes, 1 << 20, 'share wide'),
-    gauges(known, n => (measured ? [n.amounts?.load, n.amounts?.load_share] : [requests(reported(n))]), short, 20, 'share')]
+  const copies = gauges(known, n => [heldBy(n.node) ?? n.copies, shares.get(n.node)], number, 1, 'share')
+  // Long names take the room of two columns, whose figures the details of a node have too.
+  const spare = known.some(n => n.node.length > LONG) ? 'spare' : 'wide'
+  const cells = [gauges(known, n => [amounts(n)?.bytes, amounts(n)?.bytes_share], bytes, 1 << 20, `share ${spare}`),
+    gauges(known, n => (measured ? [amounts(n)?.load, amounts(n)?.load_share] : [requests(reported(n))]), short, 20, 'share wide')]
   const byName = new Map(known.map(n => [n.node, n])), sorted = inOrder(byName.keys()).flatMap(name => byName.get(name) ?? [])
-  const shown = all || sorted.length <= FEW ? sorted : [...sorted].sort((a, b) => urgency(b) - urgency(a)).filter((n, i) => i < FEW || n.node === selected)
+  if (sorted.length > FIXED) sorted.sort((a, b) => urgency(b, parts) - urgency(a, parts))
+  const shown = sorted.filter((n, i) => all || i < FEW || n.node === selected)
+  const columns = [['Node'], placed && [known.some(n => n.group) ? known.some(n => n.zone) ? 'Zone, group' : 'Group' : 'Zone', 'zone'], ['Primaries', 'primaries'], ['Copies', 'share'], ['Bytes', `share ${spare}`],
+    [measured ? 'Load/s' : 'Requests/s', 'share wide'], ['p99', spare], !dev.known && ['Disk free', 'wide']].filter(c => c !== false)
   /** @param {Api['Node']} n */
   const row = n => {
-    const load = reported(n), [tone, text] = condition(n), open = n.node === selected, joining = catchingUp(n)
-    const notes = [n.zone, n.group && `group ${n.group}`, ...whyFew(n)].filter(Boolean).join(' · ')
-    return [h('tr', { key: n.node, class: open ? 'open' : '', onpointerenter: e => point({ node: n.node }, e), onpointerleave: e => point(null, e) },
-      h('th', { scope: 'row' }, button([dot(n.node), n.node], () => select(open ? '' : n.node), { class: 'name', 'aria-expanded': String(open) }),
-        text && h('em', { class: tone }, text), joining > 0 && h('em', { class: 'joining' }, `+${number(joining)}`),
-        load && load.errors_per_second > 0 && h('em', { class: 'down' }, errors(load.errors_per_second)), notes && h('small', { class: 'notes' }, notes)),
+    const load = reported(n), open = n.node === selected, joining = catchingUp(n), failing = load && load.errors_per_second > 0
+    return [h('tr', { key: n.node, class: open ? 'open' : parts.has(n.node) ? 'part' : '', onpointerenter: e => point({ node: n.node }, e), onpointerleave: e => point(null, e) },
+      h('th', { scope: 'row', title: n.note }, h('div', {}, button([dot(n.node, parts.has(n.node)), n.node], () => select(open ? '' : n.node), { class: 'name', title: n.node, 'aria-expanded': String(open) }),
+        n.label !== 'up' && h('em', { class: tones[n.label] }, n.label), failing && h('em', { class: 'down' }, errors(load.errors_per_second)),
+        n.note && n.label === 'up' && !failing && h('small', { class: 'notes' }, n.note))),
+      placed && h('td', { class: 'zone', title: n.zone }, h('div', {}, h('span', {}, h('bdi', {}, zoneOf(n))), n.group && `${zoneOf(n) && ', '}${n.group}`)),
+      h('td', { class: 'primaries' }, number(n.primaries)),
+      n.waiting_copies ? h('td', { class: 'share waits' }, `${n.copies ? `${number(n.copies)}, ` : ''}${number(n.waiting_copies)} waiting`)
+        : copies(n, joining > 0 && h('em', { class: 'joining' }, `+${number(joining)}`)),
       cells.map(cell => cell(n)),
-      h('td', { class: 'wide' }, load?.p99_us ? latency(load.p99_us) : '–'),
-      !dev.known && h('td', {}, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'), // in kring dev, all nodes share one disk
+      h('td', { class: spare }, load?.p99_us ? latency(load.p99_us) : '–'),
+      !dev.known && h('td', { class: 'wide' }, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'), // in kring dev, all nodes share one disk
       dev.known && h('td', { class: 'orders', onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', slowOrHeal(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
-    open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: 6 }, details(n), actions(n, act)))]
+    open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: columns.length + Number(Boolean(dev.known)) }, details(n), actions(n, act)))]
   }
-  return h('section', { key: 'nodes', class: 'card' },
-    h('header', {}, h('h2', {}, sorted.length > FEW ? count(sorted.length, 'node') : 'Nodes'), button('Add a node', add, { class: 'main', disabled: dev.busy })),
-    h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Node'), h('th', { scope: 'col', class: 'share' }, 'Copies'),
-      h('th', { scope: 'col', class: 'share wide' }, 'Bytes'), h('th', { scope: 'col', class: 'share' }, measured ? 'Load/s' : 'Requests/s'), h('th', { scope: 'col', class: 'wide' }, 'p99'), !dev.known && h('th', { scope: 'col' }, 'Disk free'),
+  return h('section', { key: 'nodes', class: 'card nodes' },
+    h('header', {}, h('h2', {}, count(sorted.length, 'node')), h('span', { class: 'grow' }),
+      sorted.length > FEW && button(all ? 'Show fewer' : `Show all ${sorted.length}`, more), button('Add a node', add, { class: 'main', disabled: dev.busy })),
+    h('table', { class: dev.known ? 'acts' : '' }, h('thead', {}, h('tr', {}, columns.map(([name, classes]) => h('th', { scope: 'col', class: classes }, name)),
       dev.known && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Actions')))),
     h('tbody', {}, shown.map(row))),
-    h('p', { class: 'foot muted units' }, '| marks the fair share.', measured && ' Load is requests at the primary, plus one for each 16 KiB.'), added(),
-    sorted.length > FEW && h('p', { class: 'foot' }, button(all ? 'Show fewer' : `Show all ${sorted.length}`, more)))
+    h('p', { class: 'foot muted units' }, '| marks the fair share.', measured && ' Load is requests at the primary, plus one for each 16 KiB.'), added())
 }
 
 /** @param {Api['Node']} node */
-function details({ address, zone, group, weight, primaries, state: is, report, amounts }) {
+function details({ address, zone, group, weight, primaries, note, label: is, report, amounts }) {
   const fact = (name, value) => Boolean(value) && h('div', {}, h('dt', {}, name), h('dd', {}, value))
   const load = report?.load, since = is !== 'down' && report?.started || report?.state_since
   return h('dl', { class: 'facts' },
-    fact('Address', address), fact('Zone', zone), fact('Group', group), fact('Weight', weight === 100 ? '' : String(weight)),
+    fact('Address', address), fact('Zone', zone), fact('Group', group), fact('Note', note), fact('Weight', weight === 100 ? '' : String(weight)),
     fact(is === 'down' ? 'Down since' : 'Up since', since && `${moment(since)} (${span(now() - Date.parse(since))})`),
     fact('Latency, p99', is !== 'down' && load?.p99_us && latency(load.p99_us)),
     fact('Bytes', amounts && `${bytes(amounts.bytes)}, share ${bytes(amounts.bytes_share)}`), fact('Load/s', amounts && `${short(amounts.load)}, share ${short(amounts.load_share)}`),

@@ -4,9 +4,14 @@ import { crowded, seatOf } from './colours.js'
 import { h } from './dom.js'
 import { state } from './feed.js'
 
-const hue = name => (!state.table || crowded(state.table.nodes) ? 'crowd' : 'n' + seatOf(name))
+// Among many nodes, only a marked one has its colour, as on the ring.
+const hue = (name, marked = false) => (!state.table || crowded(state.table.nodes) && !marked ? 'crowd' : 'n' + seatOf(name))
 
-export const dot = name => h('i', { class: `dot ${hue(name)}`, 'aria-hidden': 'true' })
+// zoneOf returns the zone of a node without the machine, which the same field names.
+/** @param {Api['Node']} node */
+export const zoneOf = ({ zone = '' }) => zone.replace(/(^|\/)machine=.*/s, '')
+
+export const dot = (name, marked = false) => h('i', { class: `dot ${hue(name, marked)}`, 'aria-hidden': 'true' })
 
 // bar shows a part of 1, with a mark where the fair share ends.
 /** @param {number} part @param {{name?: string, mark?: number, tone?: string}} [looks] */

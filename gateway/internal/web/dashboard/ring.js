@@ -3,13 +3,15 @@
 
 import { crowded, ink, inOrder, legible, onTheme, seatNodes, seatOf } from './colours.js'
 import { copiesOf } from './feed.js'
+import { drawBands, drawCallouts, drawMates, fitting } from './labels.js'
 import { angle, drawMap, tick } from './map.js'
 
 const TURN = 2 * Math.PI
 const FLIGHT = 900           // ms from one node to another
 const MOST_FLIGHTS = 240
 const SHARE = 1 / 3          // of one processor core, at most
-const GAP = .6               // between two groups, in seats
+const GAP = .6               // between two bands, in seats
+const MANY = 16              // places, above which the nodes sit on a wider circle
 export const NOWHERE = { node: -1, partition: -1 }
 const ease = t => { const x = Math.min(1, Math.max(0, t)); return x * x * (3 - 2 * x) }
 const still = matchMedia('(prefers-reduced-motion: reduce)')
@@ -21,7 +23,7 @@ export class Ring {
     this.pen = canvas.getContext('2d')
     this.layer = document.createElement('canvas')
     this.seats = new Map() // node → {from, to, since}: its angle on the inner circle
-    this.places = 0        // on the inner circle: the seats, and the gaps between groups
+    this.places = 0        // on the inner circle: the seats, and the gaps between bands
     this.flights = []
     this.view = null
     this.rest = 0
@@ -47,12 +49,12 @@ export class Ring {
     for (const c of [this.canvas, this.layer]) c.width = c.height = Math.round(width * scale)
     const centre = width / 2, small = width < 460, outer = centre - (small ? 13 : 36), band = Math.max(11, centre * .07), thin = Math.max(4, centre * .022)
     this.scale = scale
-    this.shape = { centre, small, outer, band, thin, inner: outer - band - 2 * thin - 9, circle: (outer - band) * .57 }
+    this.shape = { centre, small, outer, band, thin, inner: outer - band - 2 * thin - 9, circle: 0 }
   }
 
-  // show takes a model: {table, members: Map of node → {state, share, group, load}, focus, changing: Set of names, heavy, hub: {title, lines, part}}.
+  // show takes a model: {table, members: Map of node → {state, share, group, band, load}, focus, changing: Set of names, heavy, zoned, hub: {title, lines, part}}.
   show(model, { table = false, flights = [] } = {}) {
-    const key = JSON.stringify([model.focus, [...model.changing], [...model.members].map(([n, m]) => [n, m.state, m.group]), model.heavy.map(p => [p.partition, p.hot, p.large])])
+    const key = JSON.stringify([model.focus, [...model.changing], [...model.members].map(([n, m]) => [n, m.state, m.band]), model.heavy.map(p => [p.partition, p.hot, p.large])])
     const outdated = table || key !== this.key
     this.key = key
     this.model = model
@@ -69,14 +71,15 @@ export class Ring {
 
   frame() { this.asked ||= requestAnimationFrame(now => { this.asked = 0; this.draw(now) }) }
 
-  // seat spreads the nodes over the inner circle, group by group, and lets them slide to new places.
+  // seat spreads the nodes over the inner circle, band by band, and lets them slide to new places.
   seat(names) {
     seatNodes(names)
-    const now = performance.now(), groupOf = name => this.model.members.get(name)?.group ?? 0
-    const groups = [...new Set(names.map(groupOf))].sort((a, b) => a - b), gap = groups.length > 1 ? GAP : 0
-    this.places = names.length + gap * groups.length
-    inOrder(names).sort((a, b) => groupOf(a) - groupOf(b)).forEach((name, i) => {
-      const to = TURN * (i + gap * groups.indexOf(groupOf(name))) / this.places - TURN / 4, seat = this.seats.get(name)
+    const now = performance.now(), { members } = this.model, bandOf = name => members.get(name)?.band ?? '', groupOf = name => members.get(name)?.group ?? 0
+    const bands = inOrder(new Set(names.map(bandOf))), gap = bands.length > 1 ? Math.max(GAP, names.length / bands.length / 16) : 0
+    const bandAt = name => bands.indexOf(bandOf(name))
+    this.places = names.length + gap * bands.length
+    inOrder(names).sort((a, b) => bandAt(a) - bandAt(b) || groupOf(a) - groupOf(b)).forEach((name, i) => {
+      const to = TURN * (i + gap * bandAt(name)) / this.places - TURN / 4, seat = this.seats.get(name)
       if (!seat) this.seats.set(name, { from: to, to, since: -FLIGHT })
       else if (seat.to !== to) this.seats.set(name, { from: this.turn(seat, now), to, since: now })
     })
@@ -115,6 +118,7 @@ export class Ring {
     if (now < this.rest) return this.frame()
     if (!this.sized) this.measure()
     if (!this.shape.centre) return
+    this.shape.circle = (this.shape.outer - this.shape.band) * (this.places > MANY ? .68 : .57)
     const begun = performance.now(), { table, focus, changing, heavy } = this.model
     const sliding = !still.matches && [...this.seats.values()].some(s => now - s.since < FLIGHT)
     if (this.old || sliding) {
@@ -134,10 +138,13 @@ export class Ring {
     pen.setTransform(this.scale, 0, 0, this.scale, 0, 0)
     this.flights = this.flights.filter(f => now < f.since + FLIGHT)
     if (!focus.modulo) for (const flight of this.flights) this.drawFlight(pen, flight, (now - flight.since) / FLIGHT)
-    this.drawGroups(pen, now)
+    const scene = this.scene(now)
+    drawBands(pen, scene)
+    if (this.model.zoned) drawMates(pen, scene)
     if (focus.partition >= 0) this.drawPartition(pen, focus.partition)
-    table.nodes.forEach((name, i) => this.drawNode(pen, name, i, now))
+    const unnamed = scene.nodes.filter((n, i) => this.drawNode(pen, n.name, i, now) !== n.name && n.marked)
     this.drawHub(pen)
+    drawCallouts(pen, scene, unnamed)
     const cost = performance.now() - begun
     this.rest = cost > 16 * SHARE ? now + cost / SHARE : 0
     if (this.flights.length || sliding) this.frame()
@@ -201,40 +208,19 @@ export class Ring {
     pen.fill()
   }
 
-  // drawGroups draws a band behind the nodes of each group, with its name if that fits.
-  drawGroups(pen, now) {
-    const { centre, circle } = this.shape, half = this.disc * 1.15 + 3, groups = new Map()
-    for (const [name, seat] of this.seats) {
-      const group = this.model.members.get(name)?.group
-      if (group) groups.set(group, [...groups.get(group) ?? [], this.turn(seat, now)])
-    }
-    for (const [group, angles] of groups) {
-      const from = Math.min(...angles), to = Math.max(...angles) + 1e-3, middle = (from + to) / 2
-      pen.lineCap = 'round'
-      for (const [colour, width, alpha] of [['faint', 2 * half + 2, .8], ['panel', 2 * half, .9]]) {
-        pen.strokeStyle = ink(colour)
-        pen.lineWidth = width
-        pen.globalAlpha = alpha
-        pen.beginPath()
-        pen.arc(centre, centre, circle, from, to)
-        pen.stroke()
-      }
-      pen.globalAlpha = 1
-      const room = (to - from) * circle + 2 * half
-      if (room < 18) continue
-      const text = room < 56 ? String(group) : `group ${group}`, r = circle + half + 11
-      pen.save()
-      pen.translate(centre + r * Math.cos(middle), centre + r * Math.sin(middle))
-      pen.rotate(middle + (Math.sin(middle) > 0 ? -1 : 1) * TURN / 4)
-      Object.assign(pen, { font: '650 12px system-ui, sans-serif', textAlign: 'center', textBaseline: 'middle', lineJoin: 'round', lineWidth: 5,
-        strokeStyle: ink('page'), fillStyle: ink('text') })
-      pen.strokeText(text, 0, 0)
-      pen.fillText(text, 0, 0)
-      pen.restore()
-    }
+  // scene describes the inner circle for labels.js. A node is marked if it changes, is ill or is selected.
+  scene(now) {
+    const { table, members, changing, focus } = this.model
+    return { shape: this.shape, disc: this.disc, hub: this.hub, nodes: table.nodes.map((name, i) => {
+      const { state = 'up', band = '', group = 0 } = members.get(name) ?? {}, seat = this.seats.get(name)
+      return { name, band, group, turn: seat ? this.turn(seat, now) : 0, spot: this.spot(i, now), colour: state === 'down' ? ink('bad') : this.colour(i),
+        marked: changing.has(name) || focus.node === i || state !== 'up' && state !== 'drained' }
+    }) }
   }
 
-  // drawNode fills a disc as far as the node has its share of the copies. Its halo grows with its load.
+  get hub() { return Math.min((this.shape.outer - this.shape.band) * .24, this.shape.circle - this.disc - 12) }
+
+  // drawNode fills a disc as far as the node has its share of the copies. Its halo grows with its load. It returns what fits of the name.
   drawNode(pen, name, node, now) {
     const { table, members, focus } = this.model, r = this.disc, [x, y] = this.spot(node, now), colour = this.colour(node)
     const m = members.get(name) ?? { state: 'up' }, down = m.state === 'down', held = table.held[node]
@@ -242,13 +228,13 @@ export class Ring {
     const aside = focus.partition >= 0 ? !copiesOf(table, focus.partition).includes(node) : focus.node >= 0 && focus.node !== node
     const circle = (radius) => { pen.beginPath(); pen.arc(x, y, radius, 0, TURN) }
     if (m.load) {
-      circle(r + 3.5 + r * .2 * Math.min(m.load, 3))
+      circle(r + Math.min(3.5, r * .2) + r * .2 * Math.min(m.load, 3))
       pen.fillStyle = colour
       pen.globalAlpha = aside ? .1 : .4
       pen.fill()
       pen.globalAlpha = 1
     }
-    circle(r + 3.5)
+    circle(r + Math.min(3.5, r * .2))
     pen.fillStyle = ink('page')
     pen.fill()
     circle(r)
@@ -266,10 +252,11 @@ export class Ring {
     pen.stroke()
     pen.setLineDash([])
     pen.globalAlpha = 1
-    if (r < 13) return
+    const [label, labelSize] = r < 9 ? ['', 0] : fitting(pen, name, 2 * r - (r < 14 ? 4 : 8), Math.max(10, r * .44))
+    if (!label) return ''
     const covered = !down && !aside && level > .72, on = covered ? legible(colour) : aside ? ink('muted') : ink('text')
-    const lines = [[short(name), Math.max(11, r * .44), 680, r < 22 ? 0 : -r * .17]]
-    if (r >= 22) lines.push([down ? 'down' : held.toLocaleString('en'), Math.max(10, r * .31), 520, r * .33])
+    const lines = [[label, labelSize, 680, r < 22 ? 0 : -r * .2]]
+    if (r >= 22) lines.push([down ? 'down' : held.toLocaleString('en'), Math.max(10, r * .31), 520, r * .36])
     pen.textAlign = 'center'
     pen.textBaseline = 'middle'
     for (const [text, size, weight, dy] of lines) {
@@ -283,10 +270,11 @@ export class Ring {
       pen.fillStyle = on
       pen.fillText(text, x, y + dy)
     }
+    return label
   }
 
   drawHub(pen) {
-    const { title, lines = [], part } = this.model.hub ?? {}, { centre, circle } = this.shape, r = Math.min(circle * .42, circle - this.disc - 12)
+    const { title, lines = [], part } = this.model.hub ?? {}, { centre } = this.shape, r = this.hub
     if (!title || r < 26) return
     pen.beginPath()
     pen.arc(centre, centre, r, 0, TURN)
@@ -307,7 +295,7 @@ export class Ring {
     const size = Math.max(10, r * .17)
     pen.fillStyle = ink('muted')
     pen.font = `500 ${size}px system-ui, sans-serif`
-    lines.slice(0, r < 44 ? 1 : 2).forEach((line, i) => pen.fillText(line, centre, centre + r * .24 + size * 1.35 * i))
+    lines.slice(0, r < 44 ? 1 : 2).forEach((line, i) => pen.fillText(line, centre, centre + r * .24 + size * 1.25 * i, 1.55 * r))
   }
 
   // at is what an event points at: a node, a partition, or null.
@@ -321,5 +309,3 @@ export class Ring {
     return r > inner - 6 && r < outer + 14 ? { partition: Math.min(table.size - 1, Math.floor(turn * table.size)) } : null
   }
 }
-
-const short = name => (name.length > 8 ? name.slice(0, 7) + '…' : name)

@@ -1,5 +1,6 @@
 // One sentence that says what is happening, and what it shows about consistent hashing. Functions of the state alone.
 
+import { changes, isOpen, left, running } from './account.js'
 import { heavyCount, times, UNEVEN } from './balance.js'
 import { inOrder } from './colours.js'
 import { copiesOf } from './feed.js'
@@ -8,18 +9,10 @@ import { clock, count, list, number, percent, span } from './text.js'
 /**
  * @typedef {import('./feed.js').State} State
  * @typedef {State & {cluster: Api['Cluster'], table: import('./feed.js').Table}} Known
- * @typedef {{title: string, text: string, tone?: string, progress?: {moved: number, total: number}}} Story
+ * @typedef {{title: string, text: string, tone?: string}} Story
  */
 
-const open = operation => operation.state === 'running' || operation.state === 'paused'
-/** @param {State} state */
-export const running = state => (state.operations ?? []).filter(open)
-/** @param {Api['Operation']} operation */
-export const left = operation => Math.min(operation.copies_total, operation.progress?.copies_left ?? 0)
 const arrivals = ['join', 'undrain'], departures = ['drain', 'remove', 'replace']
-
-// changing has the names of the nodes that receive or give away their share now.
-export const changing = state => new Set(running(state).filter(o => [...arrivals, ...departures].includes(o.kind)).map(o => o.node))
 
 // story says what happens. Its tone is 'bad' where requests fail, and 'warn' where something needs a look.
 /** @param {State} state @returns {Story} */
@@ -46,9 +39,8 @@ function fenced({ cluster: { read_only: readOnly, standby, concerns = [] } }, no
 /** @param {Api['Standby']} standby */
 export const lag = ({ moment, loaded }, now) => (moment ? `${span(Math.max(now - Date.parse(moment), 0))} behind` : `${percent(loaded ?? 0)} loaded`)
 
-// A node that fails while it drains keeps the state draining.
 /** @param {State} state */
-const downOf = ({ members }) => (members?.nodes ?? []).filter(n => n.state === 'down' || n.state === 'draining' && n.report?.suspect)
+const downOf = ({ members }) => (members?.nodes ?? []).filter(n => n.label === 'down')
 /** @param {State} state */
 const suspects = ({ members }) => (members?.nodes ?? []).filter(n => n.report?.suspect)
 const areDown = nodes => `${list(nodes.map(n => n.node))} ${nodes.length > 1 ? 'are' : 'is'} down`
@@ -106,7 +98,7 @@ function lacking(state, now) {
   if (!short) return null
   const have = `${short === table.size ? 'Every partition has' : `${count(short, 'partition')} ${short > 1 ? 'have' : 'has'}`} ${fewest === most ? fewest : `${fewest} to ${most}`} of ${copies(table.replicas)}.`
   const risk = fewest <= (settings.min_in_sync ?? 1) ? ' One more failure can stop keys.' : ''
-  const up = (members?.nodes ?? []).filter(n => n.state === 'up' && n.standing !== 'full').length, left = rebalance?.moves_left
+  const up = (members?.nodes ?? []).filter(n => n.state === 'up' && n.standing !== 'full').length, moves = rebalance?.moves_left
   const copying = rebalance?.settings.paused ? 'The missing copies are re-replicated although moves are paused.' : 'Nodes are receiving the missing copies.'
   if (!down.length) return { tone: 'warn', title: 'Copies are missing. Every key still answers',
     text: `${have}${risk} ${up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: add a node.` : copying}` }
@@ -114,7 +106,7 @@ function lacking(state, now) {
   const ago = now - Math.max(...down.map(n => Date.parse(n.report?.state_since ?? ''))), out = settings.out_after_ms
   const next = up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: start ${down.length > 1 ? 'one of them' : down[0].node}, or add a node.`
     : !out || ago < out ? `If ${it} ${returns}${out ? ` within ${span(out - ago)}` : ' soon'}, only recent writes are copied; otherwise other nodes get the missing copies.`
-    : left ? `The other nodes re-replicate the missing copies: ${number(left)} to go.` : `No copy moves now: start ${down.length > 1 ? 'one of them' : down[0].node}, or see kring rebalance.`
+    : moves ? `The other nodes re-replicate the missing copies: ${number(moves)} to go.` : `No copy moves now: start ${down.length > 1 ? 'one of them' : down[0].node}, or see kring rebalance.`
   return { tone: 'warn', title: `${areDown(down)}. Every key still answers`, text: `${have}${risk} ${next}` }
 }
 
@@ -129,21 +121,20 @@ function absent(state) {
 /** @param {Known} state */
 function movement(state) {
   const { rebalance, table } = state, all = table.size * table.replicas
-  const work = kinds => running(state).filter(o => kinds.includes(o.kind) && o.copies_total)
-  const joins = work(arrivals), leaves = work(departures), moves = [...joins, ...leaves]
-  const total = moves.reduce((n, o) => n + o.copies_total, 0), moved = total - moves.reduce((n, o) => n + left(o), 0)
-  const paused = rebalance?.settings.paused || (moves.length && moves.every(o => o.state === 'paused'))
-  const progress = total ? { moved, total } : undefined
-  const who = list((joins.length ? joins : leaves).map(o => o.node)), one = (joins.length || leaves.length) === 1
-  if (paused && (total || rebalance?.moves_left)) return { tone: 'warn', progress, title: 'Moves are paused',
-    text: `${copies(total ? total - moved : rebalance?.moves_left)} still to move. Reads and writes continue.` }
-  const stalled = downOf(state).filter(n => joins.some(o => o.node === n.node))
-  if (stalled.length) return { tone: 'warn', progress, title: `${areDown(stalled)}. The join waits`, text: `${copies(total - moved)} still to move. Every partition has all its copies on other nodes.` }
-  const down = downOf(state), stay = `The other ${percent(1 - total / all)} stay where they are.${down.length ? ` ${areDown(down)}.` : ''}`
-  if (joins.length) return { progress, title: `${who} ${one ? 'takes' : 'take'} a little from everyone`,
-    text: `${number(total)} of ${number(all)} copies move, all to ${one ? 'the new node' : 'the new nodes'}. ${stay}` }
-  if (leaves.length) return { progress, title: `${who} ${one ? 'hands its copies' : 'hand their copies'} to the others`,
-    text: `${number(total)} of ${number(all)} copies move. ${stay} Each copy is complete on its new node before the old one is deleted.` }
+  const change = running(state).find(c => [...arrivals, ...departures].includes(c.kind) && c.copies_total), down = downOf(state)
+  if ((rebalance?.settings.paused || change?.state === 'paused') && (change || rebalance?.moves_left)) return { tone: 'warn', title: 'Moves are paused',
+    text: `${copies(change ? left(change) : rebalance?.moves_left)} still to move. Reads and writes continue.` }
+  if (change) {
+    const { nodes, copies_total: total } = change, joins = arrivals.includes(change.kind), one = nodes.length === 1
+    const stalled = joins ? down.filter(n => nodes.includes(n.node)) : []
+    if (stalled.length) return { tone: 'warn', title: `${areDown(stalled)}. The join waits`, text: `${copies(left(change))} still to move. Every partition has all its copies on other nodes.` }
+    const move = `${number(total)} of ${number(all)} copies move`, stay = `The other ${percent(Math.max(0, 1 - total / all))} stay where they are.${down.length ? ` ${areDown(down)}.` : ''}`
+    if (!joins) return { title: `${list(nodes)} ${one ? 'hands its copies' : 'hand their copies'} to the others`,
+      text: `${move}. ${stay} Each copy is complete on its new node before the old one is deleted.` }
+    const received = (rebalance?.nodes ?? []).reduce((sum, n) => sum + (nodes.includes(n.node) ? n.copies_after : 0), 0)
+    const where = !received ? '' : `, ${received >= total ? 'all' : `${number(received)} of them`} to the new ${one ? 'node' : 'nodes'}`
+    return { title: `${list(nodes)} ${one ? 'takes' : 'take'} a little from everyone`, text: `${move}${where}. ${stay}` }
+  }
   if (rebalance?.moves_left) return { title: 'Evening out the load', text: `${copies(rebalance.moves_left)} still to move.${down.length ? ` ${areDown(down)}.` : ''}` }
   return null
 }
@@ -178,20 +169,23 @@ function rest({ table, members }) {
 // compare sets the newest change of the members, or one more node, beside the same change with hash mod nodes. It counts primaries, of
 // which each key has one in both: a node that joins or leaves moves as large a part of them as of the copies.
 /** @param {State} state */
-export function compare({ operations, table }, now) {
+export function compare(state, now) {
+  const { table } = state
   if (!table) return null
-  const last = (operations ?? []).find(o => [...arrivals, 'drain', 'remove'].includes(o.kind) && o.copies_total && o.state !== 'canceled'
-    && (open(o) || now - Date.parse(o.ended ?? '') < 6e5))
-  const holders = table.nodes.filter((_, i) => table.held[i] > 0), others = inOrder(holders.filter(name => name !== last?.node))
-  const joins = !last || arrivals.includes(last.kind), fewer = others.length, more = fewer + 1
+  const last = changes(state).find(c => [...arrivals, 'drain', 'remove'].includes(c.kind) && c.copies_total && c.state !== 'canceled'
+    && (isOpen(c) || now - Date.parse(c.ended ?? '') < 6e5))
+  const own = last?.nodes ?? [''], others = inOrder(table.nodes.filter((name, i) => table.held[i] > 0 && !own.includes(name)))
+  const joins = !last || arrivals.includes(last.kind), fewer = others.length, more = fewer + own.length
   if (!fewer) return null
-  const [before, after] = joins ? [fewer, more] : [more, fewer]
-  const verb = last && { join: ['joins', 'joined'], undrain: ['returns', 'returned'], drain: ['drains', 'drained'], remove: ['leaves', 'left'] }[last.kind]
-  return { title: last ? `${last.node} ${open(last) ? `${verb[0]}: keys that move` : `${verb[1]}: keys that moved`}` : 'One more node: keys that move', node: last?.node ?? '',
-    kring: last ? last.copies_total / (table.size * table.replicas) : 1 / more,
-    modulo: { before, after, part: movedByModulo(before, after), nodes: [...others, last?.node ?? ''].map(name => table.nodes.indexOf(name)) } }
+  const [before, after] = joins ? [fewer, more] : [more, fewer], one = own.length === 1, who = one ? own[0] : count(own.length, 'node')
+  const verb = last && { join: ['join', 'joined'], undrain: ['return', 'returned'], drain: ['drain', 'drained'], remove: ['leave', 'left'] }[last.kind]
+  return { title: last ? `${who} ${isOpen(last) ? `${verb[0]}${one ? 's' : ''}: keys that move` : `${verb[1]}: keys that moved`}` : 'One more node: keys that move', node: one ? own[0] : '',
+    kring: last ? Math.min(1, last.copies_total / (table.size * table.replicas)) : 1 / more,
+    modulo: { before, after, part: movedByModulo(before, after), nodes: [...others, ...own].map(name => table.nodes.indexOf(name)) } }
 }
 
-// movedByModulo is the part of all keys that get another node when hash mod nodes selects it and the number of nodes changes by one: only
-// those stay whose hash, modulo the product of both numbers, is below the smaller one.
-export const movedByModulo = (before, after) => 1 - 1 / Math.max(before, after)
+const gcd = (a, b) => (b ? gcd(b, a % b) : a)
+
+// movedByModulo is the part of all keys that get another node when hash mod nodes selects it and the number of nodes changes: only
+// those stay whose hash, modulo the least common multiple of both numbers, is below the smaller one.
+export const movedByModulo = (before, after) => 1 - gcd(before, after) / Math.max(before, after)

@@ -1,0 +1,19 @@
+// The changes of the cluster, with the figures that the gateway has computed. Functions of the state alone.
+
+/** @typedef {Api['Operation'] & {nodes: string[], ids: number[]}} Change */
+
+export const isOpen = change => change.state === 'running' || change.state === 'paused'
+
+// changes lists the operations, newest first, with one entry for nodes that join together.
+/** @param {import('./feed.js').State} state @returns {Change[]} */
+export const changes = ({ operations }) => (operations ?? []).filter(o => !o.part_of).map(({ together, ...o }) => (together
+  ? { id: o.id, kind: o.kind, node: o.node, started: o.started, ...together, ids: together.operations }
+  : { ...o, nodes: o.nodes ?? (o.node ? [o.node] : []), ids: [o.id ?? 0] }))
+
+export const running = state => changes(state).filter(isOpen)
+
+/** @param {Change} change */
+export const left = change => Math.min(change.copies_total, change.progress?.copies_left ?? 0)
+
+// changing has the names of the nodes that take part in a change now.
+export const changing = state => new Set(running(state).flatMap(c => (c.by ? [...c.nodes, c.by] : c.nodes)))
