@@ -57,6 +57,9 @@ func (c *Common) open() bool { return c.Insecure || c.Security.File != nil }
 // newRegistry returns a registry for the metrics of a member.
 func newRegistry(c *Common) *prometheus.Registry {
 	r := admin.NewRegistry()
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "kring_member_info", Help: "1, with the ID of this member.", ConstLabels: prometheus.Labels{"id": strings.ToValidUTF8(c.ID, "?")},
+	}, func() float64 { return 1 }))
 	if file := c.Security.File; file != nil {
 		r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "kring_identity_expiry_timestamp_seconds", Help: "Unix time at which the identity of this member expires.",
