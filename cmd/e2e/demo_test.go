@@ -26,11 +26,7 @@ func TestDemonstration(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "cluster")
 	d := openDashboard(t, browser.Open(t), startDev(t, "--processes", "--data", data))
 	d.Click("Start traffic")
-	for percent := 10; percent < 100; percent += 10 { // a busy machine may be slow, but must make progress
-		d.Until(fmt.Sprintf(`(t => t.innerText.includes('requests/s') || parseFloat(t.querySelector('.bar b')?.style.width) > %d)(
-			document.querySelector('#traffic'))`, percent))
-	}
-	d.UntilText("#traffic", "400 requests/s on 100 MB")
+	d.awaitTraffic()
 	d.Click("Add a node")
 	d.UntilText("#story", "n4 takes a little from everyone")
 	d.awaitMoves("n4 has its share")
@@ -89,6 +85,15 @@ func (d *dashboard) requireButtonsNearTheRing(t *testing.T) {
 	var height float64
 	d.Eval(`document.querySelector('#handy').getBoundingClientRect().bottom - document.querySelector('#ring').getBoundingClientRect().top`, &height)
 	require.Less(t, height, 480.0, "the ring and the buttons fit on one screen")
+}
+
+// awaitTraffic waits until the sample traffic has loaded its keys.
+func (d *dashboard) awaitTraffic() {
+	for percent := 10; percent < 100; percent += 10 { // a busy machine may be slow, but must make progress
+		d.Until(fmt.Sprintf(`(t => t.innerText.includes('requests/s') || parseFloat(t.querySelector('.bar b')?.style.width) > %d)(
+			document.querySelector('#traffic'))`, percent))
+	}
+	d.UntilText("#traffic", "400 requests/s on 100 MB")
 }
 
 // awaitMoves waits while an operation makes progress, until the chart has its mark.

@@ -20,7 +20,7 @@ func TestPictures(t *testing.T) {
 	}
 	require.NoError(t, os.MkdirAll(directory, 0o755)) //nolint:gosec // all users may read the pictures
 	d := openDashboard(t, browser.Open(t), startDev(t, "--demo"))
-	d.UntilText("#traffic", "requests/s on")
+	d.awaitTraffic()
 	if os.Getenv("KRING_E2E_FILM") != "" {
 		d.film(filepath.Join(directory, "demo.gif"))
 		return
