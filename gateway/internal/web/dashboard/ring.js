@@ -56,6 +56,7 @@ export class Ring {
   show(model, { table = false, flights = [] } = {}) {
     const key = JSON.stringify([model.focus, [...model.changing], [...model.members].map(([n, m]) => [n, m.state, m.band]), model.heavy.map(p => [p.partition, p.hot, p.large])])
     const outdated = table || key !== this.key
+    if (outdated && !this.model?.members.size) this.seats.clear() // the zones were not known: sliding to them would mix up the bands
     this.key = key
     this.model = model
     if (outdated) this.seat(model.table.nodes)
