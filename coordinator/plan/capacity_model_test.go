@@ -196,7 +196,7 @@ func (c *capacity) send(running []*transfer) (linkQueues map[ring.NodeID]float64
 		*waits[i] += uint64(lookEvery.Microseconds())
 		sent := min(speed*lookEvery.Seconds(), x.left)
 		if x.left -= sent; x.left > 0 {
-			x.left += c.rates[x.partition] * lookEvery.Seconds() * writtenBytes * entriesTake
+			x.left += c.rates[x.partition] * lookEvery.Seconds() * writtenBytes * entriesTake * mebibyteTakes / (1 << 20) / perByte
 		}
 		c.node(senderOf(x)).moving += sent * perByte / lookEvery.Seconds()
 		c.node(to).moving += sent * perByte / lookEvery.Seconds()

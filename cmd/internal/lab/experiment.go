@@ -38,7 +38,7 @@ func (f *experimentFlags) registerWithoutKeys(cmd *cobra.Command, data *experime
 	flags.DurationVar(&data.WarmUp, "warm-up", time.Second, "before each measurement")
 	flags.Uint64Var(&data.Seed, "seed", 1, "the same seed chooses the same operations")
 	flags.StringVar(&f.dir, "dir", "", "directory on a disk for the servers' data (the system's temporary one)")
-	flags.StringVar(&f.json, "json", "", "also write all figures to this file")
+	flags.StringVar(&f.json, "json", "", "also write all figures to this file (- for standard output)")
 	flags.StringVar(&f.markdown, "markdown", "", f.page().usage())
 	flags.BoolVar(&f.quiet, "quiet", false, "print the tables only")
 }

@@ -143,7 +143,8 @@ func Rebalance(r *kringv1.GetRebalanceResponse) api.Rebalance {
 	v := api.Rebalance{
 		Settings: Limits(r.GetRebalance()), MovesLeft: int(r.GetMovesLeft()), BytesLeft: r.GetBytesLeft(),
 		BytesPerSecond: r.GetBytesPerSecond(), EtaMillis: r.GetEtaMillis(), GuardMicros: r.GetGuardP99Micros(),
-		GuardShare: r.GetGuardShare(), Nodes: viewBalance(r.GetNodes()), Transfers: make([]api.Transfer, len(r.GetTransfers())),
+		GuardShare: r.GetGuardShare(), LimitedBy: r.GetLimitedBy(),
+		Nodes: viewBalance(r.GetNodes()), Transfers: make([]api.Transfer, len(r.GetTransfers())),
 		Clients: api.Clients{RequestsPerSecond: r.GetClients().GetRequestsPerSecond(), P50Micros: r.GetClients().GetP50Micros(), P99Micros: r.GetClients().GetP99Micros(),
 			ErrorsPerSecond: r.GetClients().GetErrorsPerSecond()},
 	}
