@@ -112,6 +112,9 @@ func (g growth) measure(t *testing.T, load float64) (r grown) {
 		r.took = time.Since(began)
 		stop()
 		b.requireNoErrorLogged(t)
+		for _, id := range all { // a clean stop of all would flush a gigabyte at once
+			require.NoError(t, b.Kill(id))
+		}
 	}))
 	return r
 }
