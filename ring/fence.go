@@ -8,7 +8,7 @@ const (
 	FenceOpen      FenceMode = iota // clients write
 	FenceClosing                    // nodes refuse writes, but some may not know that yet
 	FenceReadOnly                   // every node refuses writes, and all earlier ones have ended
-	FenceStandby                    // only the follower of a continuous backup writes
+	FenceStandby                    // only the applier of a continuous backup writes
 	FencePromoting                  // only the promotion writes
 )
 

@@ -17,7 +17,8 @@ package ring
 //	   and serve continuous backups; gateways send keyspace notifications, and count their clients
 //	9  coordinators keep the weights of heavy partitions, groups of nodes, what operations have moved, and a note for each continuous backup;
 //	   nodes open links on demand, and answer near reads; a cluster can be read-only, or a standby
-const NewestLevel = 9
+//	10 a standby keeps its record among its keys, and the list of tokens says which ones came from its source
+const NewestLevel = 10
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5

@@ -21,3 +21,7 @@ const (
 	Pages   = ".redis/pages/"
 	Anchors = ".redis/trees/"
 )
+
+// Standby is the prefix of the keys in which a standby notes what it has. It lies below Pages, so that listings, watches and
+// restores of all releases leave these keys out. The name of a tree begins with a brace, so they are no pages.
+const Standby = Pages + "standby/"

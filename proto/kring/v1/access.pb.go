@@ -32,6 +32,7 @@ type Token struct {
 	ExpiresUnixMillis int64                  `protobuf:"varint,6,opt,name=expires_unix_millis,json=expiresUnixMillis,proto3" json:"expires_unix_millis,omitempty"` // 0: never
 	RequestsPerSecond uint32                 `protobuf:"varint,7,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"` // at each gateway and node; 0: no limit
 	CreatedUnixMillis int64                  `protobuf:"varint,8,opt,name=created_unix_millis,json=createdUnixMillis,proto3" json:"created_unix_millis,omitempty"`
+	Copied            bool                   `protobuf:"varint,9,opt,name=copied,proto3" json:"copied,omitempty"` // from the source of a standby, which may change or revoke it. Only coordinators set this, from cluster level 10 on
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -122,12 +123,22 @@ func (x *Token) GetCreatedUnixMillis() int64 {
 	return 0
 }
 
+func (x *Token) GetCopied() bool {
+	if x != nil {
+		return x.Copied
+	}
+	return false
+}
+
 type AccessList struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // rises with every change; 0: no token was ever made, and everyone may do everything
-	Tokens        []*Token               `protobuf:"bytes,2,rep,name=tokens,proto3" json:"tokens,omitempty"`    // sorted by name
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Version uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // rises with every change; 0: no token was ever made, and everyone may do everything
+	Tokens  []*Token               `protobuf:"bytes,2,rep,name=tokens,proto3" json:"tokens,omitempty"`    // sorted by name
+	// The next fields are those of a standby, from cluster level 10 on. They are part of the list, so that the nodes keep them too.
+	Revoked          []*Token `protobuf:"bytes,3,rep,name=revoked,proto3" json:"revoked,omitempty"`                                              // at the standby, which never copies them again; only names and hashes
+	SourceUnixMillis int64    `protobuf:"varint,4,opt,name=source_unix_millis,json=sourceUnixMillis,proto3" json:"source_unix_millis,omitempty"` // when the source had the copied tokens
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AccessList) Reset() {
@@ -172,6 +183,20 @@ func (x *AccessList) GetTokens() []*Token {
 		return x.Tokens
 	}
 	return nil
+}
+
+func (x *AccessList) GetRevoked() []*Token {
+	if x != nil {
+		return x.Revoked
+	}
+	return nil
+}
+
+func (x *AccessList) GetSourceUnixMillis() int64 {
+	if x != nil {
+		return x.SourceUnixMillis
+	}
+	return 0
 }
 
 type PutTokenRequest struct {
@@ -450,7 +475,7 @@ var File_kring_v1_access_proto protoreflect.FileDescriptor
 
 const file_kring_v1_access_proto_rawDesc = "" +
 	"\n" +
-	"\x15kring/v1/access.proto\x12\bkring.v1\"\xff\x01\n" +
+	"\x15kring/v1/access.proto\x12\bkring.v1\"\x97\x02\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x14\n" +
@@ -459,11 +484,14 @@ const file_kring_v1_access_proto_rawDesc = "" +
 	"\x05write\x18\x05 \x03(\fR\x05write\x12.\n" +
 	"\x13expires_unix_millis\x18\x06 \x01(\x03R\x11expiresUnixMillis\x12.\n" +
 	"\x13requests_per_second\x18\a \x01(\rR\x11requestsPerSecond\x12.\n" +
-	"\x13created_unix_millis\x18\b \x01(\x03R\x11createdUnixMillis\"O\n" +
+	"\x13created_unix_millis\x18\b \x01(\x03R\x11createdUnixMillis\x12\x16\n" +
+	"\x06copied\x18\t \x01(\bR\x06copied\"\xa8\x01\n" +
 	"\n" +
 	"AccessList\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12'\n" +
-	"\x06tokens\x18\x02 \x03(\v2\x0f.kring.v1.TokenR\x06tokens\"8\n" +
+	"\x06tokens\x18\x02 \x03(\v2\x0f.kring.v1.TokenR\x06tokens\x12)\n" +
+	"\arevoked\x18\x03 \x03(\v2\x0f.kring.v1.TokenR\arevoked\x12,\n" +
+	"\x12source_unix_millis\x18\x04 \x01(\x03R\x10sourceUnixMillis\"8\n" +
 	"\x0fPutTokenRequest\x12%\n" +
 	"\x05token\x18\x01 \x01(\v2\x0f.kring.v1.TokenR\x05token\",\n" +
 	"\x10PutTokenResponse\x12\x18\n" +
@@ -508,19 +536,20 @@ var file_kring_v1_access_proto_goTypes = []any{
 }
 var file_kring_v1_access_proto_depIdxs = []int32{
 	0, // 0: kring.v1.AccessList.tokens:type_name -> kring.v1.Token
-	0, // 1: kring.v1.PutTokenRequest.token:type_name -> kring.v1.Token
-	1, // 2: kring.v1.ListTokensResponse.list:type_name -> kring.v1.AccessList
-	2, // 3: kring.v1.AccessService.PutToken:input_type -> kring.v1.PutTokenRequest
-	4, // 4: kring.v1.AccessService.RevokeToken:input_type -> kring.v1.RevokeTokenRequest
-	6, // 5: kring.v1.AccessService.ListTokens:input_type -> kring.v1.ListTokensRequest
-	3, // 6: kring.v1.AccessService.PutToken:output_type -> kring.v1.PutTokenResponse
-	5, // 7: kring.v1.AccessService.RevokeToken:output_type -> kring.v1.RevokeTokenResponse
-	7, // 8: kring.v1.AccessService.ListTokens:output_type -> kring.v1.ListTokensResponse
-	6, // [6:9] is the sub-list for method output_type
-	3, // [3:6] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	0, // 1: kring.v1.AccessList.revoked:type_name -> kring.v1.Token
+	0, // 2: kring.v1.PutTokenRequest.token:type_name -> kring.v1.Token
+	1, // 3: kring.v1.ListTokensResponse.list:type_name -> kring.v1.AccessList
+	2, // 4: kring.v1.AccessService.PutToken:input_type -> kring.v1.PutTokenRequest
+	4, // 5: kring.v1.AccessService.RevokeToken:input_type -> kring.v1.RevokeTokenRequest
+	6, // 6: kring.v1.AccessService.ListTokens:input_type -> kring.v1.ListTokensRequest
+	3, // 7: kring.v1.AccessService.PutToken:output_type -> kring.v1.PutTokenResponse
+	5, // 8: kring.v1.AccessService.RevokeToken:output_type -> kring.v1.RevokeTokenResponse
+	7, // 9: kring.v1.AccessService.ListTokens:output_type -> kring.v1.ListTokensResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_access_proto_init() }

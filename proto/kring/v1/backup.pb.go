@@ -67,7 +67,7 @@ func (x BackupRecord_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use BackupRecord_Kind.Descriptor instead.
 func (BackupRecord_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{14, 0}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{15, 0}
 }
 
 type HoldWritesRequest struct {
@@ -280,6 +280,7 @@ type BackupPositions struct {
 	Partitions    []*BackupPosition      `protobuf:"bytes,3,rep,name=partitions,proto3" json:"partitions,omitempty"`                               // from a gateway: all of them, in order
 	HeldMicros    uint64                 `protobuf:"varint,4,opt,name=held_micros,json=heldMicros,proto3" json:"held_micros,omitempty"`            // how long writes were held
 	ReadOnlyFence uint64                 `protobuf:"varint,5,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // from a gateway: the number of the fence, if the cluster was read-only before the call; 0: it was not
+	Standby       *StandbyCut            `protobuf:"bytes,6,opt,name=standby,proto3" json:"standby,omitempty"`                                     // from a gateway, for exact positions; absent: the cluster is no standby
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -349,6 +350,66 @@ func (x *BackupPositions) GetReadOnlyFence() uint64 {
 	return 0
 }
 
+func (x *BackupPositions) GetStandby() *StandbyCut {
+	if x != nil {
+		return x.Standby
+	}
+	return nil
+}
+
+// StandbyCut says which state the keys of a standby had at exact positions.
+type StandbyCut struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	SourceUnixMillis int64                  `protobuf:"varint,1,opt,name=source_unix_millis,json=sourceUnixMillis,proto3" json:"source_unix_millis,omitempty"` // they were exactly the source's keys of this moment; 0: they were not those of one moment
+	TokensStale      bool                   `protobuf:"varint,2,opt,name=tokens_stale,json=tokensStale,proto3" json:"tokens_stale,omitempty"`                  // as in StandbyProgress
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *StandbyCut) Reset() {
+	*x = StandbyCut{}
+	mi := &file_kring_v1_backup_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyCut) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyCut) ProtoMessage() {}
+
+func (x *StandbyCut) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyCut.ProtoReflect.Descriptor instead.
+func (*StandbyCut) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StandbyCut) GetSourceUnixMillis() int64 {
+	if x != nil {
+		return x.SourceUnixMillis
+	}
+	return 0
+}
+
+func (x *StandbyCut) GetTokensStale() bool {
+	if x != nil {
+		return x.TokensStale
+	}
+	return false
+}
+
 type BackupPosition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -363,7 +424,7 @@ type BackupPosition struct {
 
 func (x *BackupPosition) Reset() {
 	*x = BackupPosition{}
-	mi := &file_kring_v1_backup_proto_msgTypes[5]
+	mi := &file_kring_v1_backup_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +436,7 @@ func (x *BackupPosition) String() string {
 func (*BackupPosition) ProtoMessage() {}
 
 func (x *BackupPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[5]
+	mi := &file_kring_v1_backup_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +449,7 @@ func (x *BackupPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupPosition.ProtoReflect.Descriptor instead.
 func (*BackupPosition) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BackupPosition) GetPartition() uint32 {
@@ -446,7 +507,7 @@ type BackupMark struct {
 
 func (x *BackupMark) Reset() {
 	*x = BackupMark{}
-	mi := &file_kring_v1_backup_proto_msgTypes[6]
+	mi := &file_kring_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +519,7 @@ func (x *BackupMark) String() string {
 func (*BackupMark) ProtoMessage() {}
 
 func (x *BackupMark) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[6]
+	mi := &file_kring_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +532,7 @@ func (x *BackupMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupMark.ProtoReflect.Descriptor instead.
 func (*BackupMark) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BackupMark) GetSeq() uint64 {
@@ -519,7 +580,7 @@ type ReadPageRequest struct {
 
 func (x *ReadPageRequest) Reset() {
 	*x = ReadPageRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[7]
+	mi := &file_kring_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +592,7 @@ func (x *ReadPageRequest) String() string {
 func (*ReadPageRequest) ProtoMessage() {}
 
 func (x *ReadPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[7]
+	mi := &file_kring_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +605,7 @@ func (x *ReadPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPageRequest.ProtoReflect.Descriptor instead.
 func (*ReadPageRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadPageRequest) GetClusterId() string {
@@ -621,7 +682,7 @@ type ReadPageResponse struct {
 
 func (x *ReadPageResponse) Reset() {
 	*x = ReadPageResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[8]
+	mi := &file_kring_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -633,7 +694,7 @@ func (x *ReadPageResponse) String() string {
 func (*ReadPageResponse) ProtoMessage() {}
 
 func (x *ReadPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[8]
+	mi := &file_kring_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -646,7 +707,7 @@ func (x *ReadPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPageResponse.ProtoReflect.Descriptor instead.
 func (*ReadPageResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadPageResponse) GetPosition() *BackupPosition {
@@ -730,7 +791,7 @@ type ReadLogsRequest struct {
 
 func (x *ReadLogsRequest) Reset() {
 	*x = ReadLogsRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[9]
+	mi := &file_kring_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -742,7 +803,7 @@ func (x *ReadLogsRequest) String() string {
 func (*ReadLogsRequest) ProtoMessage() {}
 
 func (x *ReadLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[9]
+	mi := &file_kring_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -755,7 +816,7 @@ func (x *ReadLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLogsRequest.ProtoReflect.Descriptor instead.
 func (*ReadLogsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadLogsRequest) GetClusterId() string {
@@ -785,7 +846,7 @@ type LogRange struct {
 
 func (x *LogRange) Reset() {
 	*x = LogRange{}
-	mi := &file_kring_v1_backup_proto_msgTypes[10]
+	mi := &file_kring_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -797,7 +858,7 @@ func (x *LogRange) String() string {
 func (*LogRange) ProtoMessage() {}
 
 func (x *LogRange) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[10]
+	mi := &file_kring_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -810,7 +871,7 @@ func (x *LogRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogRange.ProtoReflect.Descriptor instead.
 func (*LogRange) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LogRange) GetPartition() uint32 {
@@ -851,7 +912,7 @@ type LogPages struct {
 
 func (x *LogPages) Reset() {
 	*x = LogPages{}
-	mi := &file_kring_v1_backup_proto_msgTypes[11]
+	mi := &file_kring_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -863,7 +924,7 @@ func (x *LogPages) String() string {
 func (*LogPages) ProtoMessage() {}
 
 func (x *LogPages) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[11]
+	mi := &file_kring_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -876,7 +937,7 @@ func (x *LogPages) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPages.ProtoReflect.Descriptor instead.
 func (*LogPages) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LogPages) GetPages() []*LogPage {
@@ -903,7 +964,7 @@ type LogPage struct {
 
 func (x *LogPage) Reset() {
 	*x = LogPage{}
-	mi := &file_kring_v1_backup_proto_msgTypes[12]
+	mi := &file_kring_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +976,7 @@ func (x *LogPage) String() string {
 func (*LogPage) ProtoMessage() {}
 
 func (x *LogPage) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[12]
+	mi := &file_kring_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +989,7 @@ func (x *LogPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPage.ProtoReflect.Descriptor instead.
 func (*LogPage) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LogPage) GetPartition() uint32 {
@@ -1004,7 +1065,7 @@ type BackupRecords struct {
 
 func (x *BackupRecords) Reset() {
 	*x = BackupRecords{}
-	mi := &file_kring_v1_backup_proto_msgTypes[13]
+	mi := &file_kring_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1077,7 @@ func (x *BackupRecords) String() string {
 func (*BackupRecords) ProtoMessage() {}
 
 func (x *BackupRecords) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[13]
+	mi := &file_kring_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1090,7 @@ func (x *BackupRecords) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecords.ProtoReflect.Descriptor instead.
 func (*BackupRecords) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BackupRecords) GetRecords() []*BackupRecord {
@@ -1051,7 +1112,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_kring_v1_backup_proto_msgTypes[14]
+	mi := &file_kring_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1063,7 +1124,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[14]
+	mi := &file_kring_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1076,7 +1137,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BackupRecord) GetKey() []byte {
@@ -1116,7 +1177,7 @@ type ReserveBytesRequest struct {
 
 func (x *ReserveBytesRequest) Reset() {
 	*x = ReserveBytesRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[15]
+	mi := &file_kring_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1189,7 @@ func (x *ReserveBytesRequest) String() string {
 func (*ReserveBytesRequest) ProtoMessage() {}
 
 func (x *ReserveBytesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[15]
+	mi := &file_kring_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1202,7 @@ func (x *ReserveBytesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveBytesRequest.ProtoReflect.Descriptor instead.
 func (*ReserveBytesRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReserveBytesRequest) GetBytes() uint32 {
@@ -1160,7 +1221,7 @@ type ReserveBytesResponse struct {
 
 func (x *ReserveBytesResponse) Reset() {
 	*x = ReserveBytesResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[16]
+	mi := &file_kring_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1172,7 +1233,7 @@ func (x *ReserveBytesResponse) String() string {
 func (*ReserveBytesResponse) ProtoMessage() {}
 
 func (x *ReserveBytesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[16]
+	mi := &file_kring_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1185,7 +1246,7 @@ func (x *ReserveBytesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveBytesResponse.ProtoReflect.Descriptor instead.
 func (*ReserveBytesResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReserveBytesResponse) GetPostponed() bool {
@@ -1208,7 +1269,7 @@ type RestoreKeysRequest struct {
 
 func (x *RestoreKeysRequest) Reset() {
 	*x = RestoreKeysRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[17]
+	mi := &file_kring_v1_backup_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1281,7 @@ func (x *RestoreKeysRequest) String() string {
 func (*RestoreKeysRequest) ProtoMessage() {}
 
 func (x *RestoreKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[17]
+	mi := &file_kring_v1_backup_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1294,7 @@ func (x *RestoreKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreKeysRequest.ProtoReflect.Descriptor instead.
 func (*RestoreKeysRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{17}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RestoreKeysRequest) GetClusterId() string {
@@ -1274,7 +1335,7 @@ type RestoreKeysResponse struct {
 
 func (x *RestoreKeysResponse) Reset() {
 	*x = RestoreKeysResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[18]
+	mi := &file_kring_v1_backup_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1347,7 @@ func (x *RestoreKeysResponse) String() string {
 func (*RestoreKeysResponse) ProtoMessage() {}
 
 func (x *RestoreKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[18]
+	mi := &file_kring_v1_backup_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1360,7 @@ func (x *RestoreKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreKeysResponse.ProtoReflect.Descriptor instead.
 func (*RestoreKeysResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{18}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RestoreKeysResponse) GetExisted() uint32 {
@@ -1329,7 +1390,7 @@ type BackupNotes struct {
 
 func (x *BackupNotes) Reset() {
 	*x = BackupNotes{}
-	mi := &file_kring_v1_backup_proto_msgTypes[19]
+	mi := &file_kring_v1_backup_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1402,7 @@ func (x *BackupNotes) String() string {
 func (*BackupNotes) ProtoMessage() {}
 
 func (x *BackupNotes) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[19]
+	mi := &file_kring_v1_backup_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1415,7 @@ func (x *BackupNotes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupNotes.ProtoReflect.Descriptor instead.
 func (*BackupNotes) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{19}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BackupNotes) GetNewestUnixMillis() int64 {
@@ -1404,7 +1465,7 @@ type StreamNote struct {
 
 func (x *StreamNote) Reset() {
 	*x = StreamNote{}
-	mi := &file_kring_v1_backup_proto_msgTypes[20]
+	mi := &file_kring_v1_backup_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1416,7 +1477,7 @@ func (x *StreamNote) String() string {
 func (*StreamNote) ProtoMessage() {}
 
 func (x *StreamNote) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[20]
+	mi := &file_kring_v1_backup_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1429,7 +1490,7 @@ func (x *StreamNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamNote.ProtoReflect.Descriptor instead.
 func (*StreamNote) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{20}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StreamNote) GetTarget() *StreamTarget {
@@ -1463,7 +1524,7 @@ type StreamTarget struct {
 
 func (x *StreamTarget) Reset() {
 	*x = StreamTarget{}
-	mi := &file_kring_v1_backup_proto_msgTypes[21]
+	mi := &file_kring_v1_backup_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1475,7 +1536,7 @@ func (x *StreamTarget) String() string {
 func (*StreamTarget) ProtoMessage() {}
 
 func (x *StreamTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[21]
+	mi := &file_kring_v1_backup_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1488,7 +1549,7 @@ func (x *StreamTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamTarget.ProtoReflect.Descriptor instead.
 func (*StreamTarget) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{21}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StreamTarget) GetName() string {
@@ -1520,7 +1581,7 @@ type RestoreNote struct {
 
 func (x *RestoreNote) Reset() {
 	*x = RestoreNote{}
-	mi := &file_kring_v1_backup_proto_msgTypes[22]
+	mi := &file_kring_v1_backup_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1532,7 +1593,7 @@ func (x *RestoreNote) String() string {
 func (*RestoreNote) ProtoMessage() {}
 
 func (x *RestoreNote) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[22]
+	mi := &file_kring_v1_backup_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1545,7 +1606,7 @@ func (x *RestoreNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreNote.ProtoReflect.Descriptor instead.
 func (*RestoreNote) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{22}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RestoreNote) GetToPrefix() []byte {
@@ -1607,7 +1668,7 @@ type NoteBackupRequest struct {
 
 func (x *NoteBackupRequest) Reset() {
 	*x = NoteBackupRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[23]
+	mi := &file_kring_v1_backup_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1619,7 +1680,7 @@ func (x *NoteBackupRequest) String() string {
 func (*NoteBackupRequest) ProtoMessage() {}
 
 func (x *NoteBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[23]
+	mi := &file_kring_v1_backup_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1632,7 +1693,7 @@ func (x *NoteBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBackupRequest.ProtoReflect.Descriptor instead.
 func (*NoteBackupRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{23}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NoteBackupRequest) GetBackupUnixMillis() int64 {
@@ -1696,7 +1757,7 @@ type RaiseVersionsRequest struct {
 
 func (x *RaiseVersionsRequest) Reset() {
 	*x = RaiseVersionsRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[24]
+	mi := &file_kring_v1_backup_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +1769,7 @@ func (x *RaiseVersionsRequest) String() string {
 func (*RaiseVersionsRequest) ProtoMessage() {}
 
 func (x *RaiseVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[24]
+	mi := &file_kring_v1_backup_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +1782,7 @@ func (x *RaiseVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersionsRequest.ProtoReflect.Descriptor instead.
 func (*RaiseVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{24}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RaiseVersionsRequest) GetClusterId() string {
@@ -1753,7 +1814,7 @@ type RaiseVersionsResponse struct {
 
 func (x *RaiseVersionsResponse) Reset() {
 	*x = RaiseVersionsResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[25]
+	mi := &file_kring_v1_backup_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1826,7 @@ func (x *RaiseVersionsResponse) String() string {
 func (*RaiseVersionsResponse) ProtoMessage() {}
 
 func (x *RaiseVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[25]
+	mi := &file_kring_v1_backup_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1839,7 @@ func (x *RaiseVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseVersionsResponse.ProtoReflect.Descriptor instead.
 func (*RaiseVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{25}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{26}
 }
 
 // ApplyChangesRequest is the body of POST /v1/restore/changes.
@@ -1793,7 +1854,7 @@ type ApplyChangesRequest struct {
 
 func (x *ApplyChangesRequest) Reset() {
 	*x = ApplyChangesRequest{}
-	mi := &file_kring_v1_backup_proto_msgTypes[26]
+	mi := &file_kring_v1_backup_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1805,7 +1866,7 @@ func (x *ApplyChangesRequest) String() string {
 func (*ApplyChangesRequest) ProtoMessage() {}
 
 func (x *ApplyChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[26]
+	mi := &file_kring_v1_backup_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1818,7 +1879,7 @@ func (x *ApplyChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyChangesRequest.ProtoReflect.Descriptor instead.
 func (*ApplyChangesRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{26}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ApplyChangesRequest) GetClusterId() string {
@@ -1850,7 +1911,7 @@ type ApplyChangesResponse struct {
 
 func (x *ApplyChangesResponse) Reset() {
 	*x = ApplyChangesResponse{}
-	mi := &file_kring_v1_backup_proto_msgTypes[27]
+	mi := &file_kring_v1_backup_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1862,7 +1923,7 @@ func (x *ApplyChangesResponse) String() string {
 func (*ApplyChangesResponse) ProtoMessage() {}
 
 func (x *ApplyChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_backup_proto_msgTypes[27]
+	mi := &file_kring_v1_backup_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1875,7 +1936,7 @@ func (x *ApplyChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApplyChangesResponse.ProtoReflect.Descriptor instead.
 func (*ApplyChangesResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_backup_proto_rawDescGZIP(), []int{27}
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{28}
 }
 
 var File_kring_v1_backup_proto protoreflect.FileDescriptor
@@ -1893,7 +1954,7 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x06stream\x18\x02 \x01(\bR\x06stream\"F\n" +
 	"\x16BackupPositionsRequest\x12\x14\n" +
 	"\x05exact\x18\x01 \x01(\bR\x05exact\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\bR\x06stream\"\xd4\x01\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\"\x84\x02\n" +
 	"\x0fBackupPositions\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1f\n" +
@@ -1904,7 +1965,12 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"partitions\x12\x1f\n" +
 	"\vheld_micros\x18\x04 \x01(\x04R\n" +
 	"heldMicros\x12&\n" +
-	"\x0fread_only_fence\x18\x05 \x01(\x04R\rreadOnlyFence\"\x9f\x01\n" +
+	"\x0fread_only_fence\x18\x05 \x01(\x04R\rreadOnlyFence\x12.\n" +
+	"\astandby\x18\x06 \x01(\v2\x14.kring.v1.StandbyCutR\astandby\"]\n" +
+	"\n" +
+	"StandbyCut\x12,\n" +
+	"\x12source_unix_millis\x18\x01 \x01(\x03R\x10sourceUnixMillis\x12!\n" +
+	"\ftokens_stale\x18\x02 \x01(\bR\vtokensStale\"\x9f\x01\n" +
 	"\x0eBackupPosition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x14\n" +
@@ -2059,7 +2125,7 @@ func file_kring_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_kring_v1_backup_proto_goTypes = []any{
 	(BackupRecord_Kind)(0),         // 0: kring.v1.BackupRecord.Kind
 	(*HoldWritesRequest)(nil),      // 1: kring.v1.HoldWritesRequest
@@ -2067,68 +2133,70 @@ var file_kring_v1_backup_proto_goTypes = []any{
 	(*GetPositionsRequest)(nil),    // 3: kring.v1.GetPositionsRequest
 	(*BackupPositionsRequest)(nil), // 4: kring.v1.BackupPositionsRequest
 	(*BackupPositions)(nil),        // 5: kring.v1.BackupPositions
-	(*BackupPosition)(nil),         // 6: kring.v1.BackupPosition
-	(*BackupMark)(nil),             // 7: kring.v1.BackupMark
-	(*ReadPageRequest)(nil),        // 8: kring.v1.ReadPageRequest
-	(*ReadPageResponse)(nil),       // 9: kring.v1.ReadPageResponse
-	(*ReadLogsRequest)(nil),        // 10: kring.v1.ReadLogsRequest
-	(*LogRange)(nil),               // 11: kring.v1.LogRange
-	(*LogPages)(nil),               // 12: kring.v1.LogPages
-	(*LogPage)(nil),                // 13: kring.v1.LogPage
-	(*BackupRecords)(nil),          // 14: kring.v1.BackupRecords
-	(*BackupRecord)(nil),           // 15: kring.v1.BackupRecord
-	(*ReserveBytesRequest)(nil),    // 16: kring.v1.ReserveBytesRequest
-	(*ReserveBytesResponse)(nil),   // 17: kring.v1.ReserveBytesResponse
-	(*RestoreKeysRequest)(nil),     // 18: kring.v1.RestoreKeysRequest
-	(*RestoreKeysResponse)(nil),    // 19: kring.v1.RestoreKeysResponse
-	(*BackupNotes)(nil),            // 20: kring.v1.BackupNotes
-	(*StreamNote)(nil),             // 21: kring.v1.StreamNote
-	(*StreamTarget)(nil),           // 22: kring.v1.StreamTarget
-	(*RestoreNote)(nil),            // 23: kring.v1.RestoreNote
-	(*NoteBackupRequest)(nil),      // 24: kring.v1.NoteBackupRequest
-	(*RaiseVersionsRequest)(nil),   // 25: kring.v1.RaiseVersionsRequest
-	(*RaiseVersionsResponse)(nil),  // 26: kring.v1.RaiseVersionsResponse
-	(*ApplyChangesRequest)(nil),    // 27: kring.v1.ApplyChangesRequest
-	(*ApplyChangesResponse)(nil),   // 28: kring.v1.ApplyChangesResponse
-	(*Attributes)(nil),             // 29: kring.v1.Attributes
+	(*StandbyCut)(nil),             // 6: kring.v1.StandbyCut
+	(*BackupPosition)(nil),         // 7: kring.v1.BackupPosition
+	(*BackupMark)(nil),             // 8: kring.v1.BackupMark
+	(*ReadPageRequest)(nil),        // 9: kring.v1.ReadPageRequest
+	(*ReadPageResponse)(nil),       // 10: kring.v1.ReadPageResponse
+	(*ReadLogsRequest)(nil),        // 11: kring.v1.ReadLogsRequest
+	(*LogRange)(nil),               // 12: kring.v1.LogRange
+	(*LogPages)(nil),               // 13: kring.v1.LogPages
+	(*LogPage)(nil),                // 14: kring.v1.LogPage
+	(*BackupRecords)(nil),          // 15: kring.v1.BackupRecords
+	(*BackupRecord)(nil),           // 16: kring.v1.BackupRecord
+	(*ReserveBytesRequest)(nil),    // 17: kring.v1.ReserveBytesRequest
+	(*ReserveBytesResponse)(nil),   // 18: kring.v1.ReserveBytesResponse
+	(*RestoreKeysRequest)(nil),     // 19: kring.v1.RestoreKeysRequest
+	(*RestoreKeysResponse)(nil),    // 20: kring.v1.RestoreKeysResponse
+	(*BackupNotes)(nil),            // 21: kring.v1.BackupNotes
+	(*StreamNote)(nil),             // 22: kring.v1.StreamNote
+	(*StreamTarget)(nil),           // 23: kring.v1.StreamTarget
+	(*RestoreNote)(nil),            // 24: kring.v1.RestoreNote
+	(*NoteBackupRequest)(nil),      // 25: kring.v1.NoteBackupRequest
+	(*RaiseVersionsRequest)(nil),   // 26: kring.v1.RaiseVersionsRequest
+	(*RaiseVersionsResponse)(nil),  // 27: kring.v1.RaiseVersionsResponse
+	(*ApplyChangesRequest)(nil),    // 28: kring.v1.ApplyChangesRequest
+	(*ApplyChangesResponse)(nil),   // 29: kring.v1.ApplyChangesResponse
+	(*Attributes)(nil),             // 30: kring.v1.Attributes
 }
 var file_kring_v1_backup_proto_depIdxs = []int32{
-	6,  // 0: kring.v1.BackupPositions.partitions:type_name -> kring.v1.BackupPosition
-	7,  // 1: kring.v1.ReadPageRequest.mark:type_name -> kring.v1.BackupMark
-	6,  // 2: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
-	7,  // 3: kring.v1.ReadPageResponse.mark:type_name -> kring.v1.BackupMark
-	11, // 4: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
-	13, // 5: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
-	15, // 6: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
-	29, // 7: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
-	0,  // 8: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
-	15, // 9: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
-	23, // 10: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
-	21, // 11: kring.v1.BackupNotes.streams:type_name -> kring.v1.StreamNote
-	22, // 12: kring.v1.StreamNote.target:type_name -> kring.v1.StreamTarget
-	23, // 13: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
-	22, // 14: kring.v1.NoteBackupRequest.stream_target:type_name -> kring.v1.StreamTarget
-	6,  // 15: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
-	15, // 16: kring.v1.ApplyChangesRequest.records:type_name -> kring.v1.BackupRecord
-	1,  // 17: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
-	3,  // 18: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
-	8,  // 19: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
-	10, // 20: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
-	16, // 21: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
-	24, // 22: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
-	25, // 23: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
-	2,  // 24: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
-	5,  // 25: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
-	9,  // 26: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
-	12, // 27: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
-	17, // 28: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
-	20, // 29: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
-	26, // 30: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
-	24, // [24:31] is the sub-list for method output_type
-	17, // [17:24] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	7,  // 0: kring.v1.BackupPositions.partitions:type_name -> kring.v1.BackupPosition
+	6,  // 1: kring.v1.BackupPositions.standby:type_name -> kring.v1.StandbyCut
+	8,  // 2: kring.v1.ReadPageRequest.mark:type_name -> kring.v1.BackupMark
+	7,  // 3: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
+	8,  // 4: kring.v1.ReadPageResponse.mark:type_name -> kring.v1.BackupMark
+	12, // 5: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
+	14, // 6: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
+	16, // 7: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
+	30, // 8: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
+	0,  // 9: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
+	16, // 10: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
+	24, // 11: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
+	22, // 12: kring.v1.BackupNotes.streams:type_name -> kring.v1.StreamNote
+	23, // 13: kring.v1.StreamNote.target:type_name -> kring.v1.StreamTarget
+	24, // 14: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
+	23, // 15: kring.v1.NoteBackupRequest.stream_target:type_name -> kring.v1.StreamTarget
+	7,  // 16: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
+	16, // 17: kring.v1.ApplyChangesRequest.records:type_name -> kring.v1.BackupRecord
+	1,  // 18: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
+	3,  // 19: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
+	9,  // 20: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
+	11, // 21: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
+	17, // 22: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
+	25, // 23: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
+	26, // 24: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
+	2,  // 25: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
+	5,  // 26: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
+	10, // 27: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
+	13, // 28: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
+	18, // 29: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
+	21, // 30: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
+	27, // 31: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
+	25, // [25:32] is the sub-list for method output_type
+	18, // [18:25] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_backup_proto_init() }
@@ -2143,7 +2211,7 @@ func file_kring_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_backup_proto_rawDesc), len(file_kring_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

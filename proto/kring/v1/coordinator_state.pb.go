@@ -659,6 +659,7 @@ type SetTokenCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Token         *Token                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // absent: removes the token with this name
+	List          *AccessList            `protobuf:"bytes,60,opt,name=list,proto3" json:"list,omitempty"`  // replaces the whole list instead; from cluster level 10 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,6 +704,13 @@ func (x *SetTokenCommand) GetName() string {
 func (x *SetTokenCommand) GetToken() *Token {
 	if x != nil {
 		return x.Token
+	}
+	return nil
+}
+
+func (x *SetTokenCommand) GetList() *AccessList {
+	if x != nil {
+		return x.List
 	}
 	return nil
 }
@@ -2228,10 +2236,11 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\x06events\x18\x01 \x03(\v2\x0f.kring.v1.EventR\x06events\"\\\n" +
 	"\x12MintClusterCommand\x12.\n" +
 	"\bsettings\x18\x01 \x01(\v2\x12.kring.v1.SettingsR\bsettings\x12\x16\n" +
-	"\x06secure\x182 \x01(\bR\x06secure\"L\n" +
+	"\x06secure\x182 \x01(\bR\x06secure\"v\n" +
 	"\x0fSetTokenCommand\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
-	"\x05token\x18\x02 \x01(\v2\x0f.kring.v1.TokenR\x05token\"\xc7\x01\n" +
+	"\x05token\x18\x02 \x01(\v2\x0f.kring.v1.TokenR\x05token\x12(\n" +
+	"\x04list\x18< \x01(\v2\x14.kring.v1.AccessListR\x04list\"\xc7\x01\n" +
 	"\x15RegisterMemberCommand\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12(\n" +
@@ -2406,17 +2415,17 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*Event)(nil),                                    // 36: kring.v1.Event
 	(*Settings)(nil),                                 // 37: kring.v1.Settings
 	(*Token)(nil),                                    // 38: kring.v1.Token
-	(*Member)(nil),                                   // 39: kring.v1.Member
-	(*Partition)(nil),                                // 40: kring.v1.Partition
-	(*Replica)(nil),                                  // 41: kring.v1.Replica
-	(*PlannedMove)(nil),                              // 42: kring.v1.PlannedMove
-	(*Operation)(nil),                                // 43: kring.v1.Operation
-	(OperationState)(0),                              // 44: kring.v1.OperationState
-	(*Amount)(nil),                                   // 45: kring.v1.Amount
-	(*Rebalance)(nil),                                // 46: kring.v1.Rebalance
-	(*MemberOverride)(nil),                           // 47: kring.v1.MemberOverride
-	(*Table)(nil),                                    // 48: kring.v1.Table
-	(*AccessList)(nil),                               // 49: kring.v1.AccessList
+	(*AccessList)(nil),                               // 39: kring.v1.AccessList
+	(*Member)(nil),                                   // 40: kring.v1.Member
+	(*Partition)(nil),                                // 41: kring.v1.Partition
+	(*Replica)(nil),                                  // 42: kring.v1.Replica
+	(*PlannedMove)(nil),                              // 43: kring.v1.PlannedMove
+	(*Operation)(nil),                                // 44: kring.v1.Operation
+	(OperationState)(0),                              // 45: kring.v1.OperationState
+	(*Amount)(nil),                                   // 46: kring.v1.Amount
+	(*Rebalance)(nil),                                // 47: kring.v1.Rebalance
+	(*MemberOverride)(nil),                           // 48: kring.v1.MemberOverride
+	(*Table)(nil),                                    // 49: kring.v1.Table
 	(*BackupNotes)(nil),                              // 50: kring.v1.BackupNotes
 	(*Sidelining)(nil),                               // 51: kring.v1.Sidelining
 	(*StandbyNote)(nil),                              // 52: kring.v1.StandbyNote
@@ -2452,47 +2461,48 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	36, // 26: kring.v1.NoteEventsCommand.events:type_name -> kring.v1.Event
 	37, // 27: kring.v1.MintClusterCommand.settings:type_name -> kring.v1.Settings
 	38, // 28: kring.v1.SetTokenCommand.token:type_name -> kring.v1.Token
-	39, // 29: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
-	40, // 30: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
-	39, // 31: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
-	40, // 32: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
-	41, // 33: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
-	42, // 34: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
-	8,  // 35: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
-	21, // 36: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
-	22, // 37: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
-	43, // 38: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
-	44, // 39: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
-	45, // 40: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
-	46, // 41: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
-	45, // 42: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
-	0,  // 43: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
-	37, // 44: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
-	39, // 45: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
-	40, // 46: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
-	47, // 47: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
-	48, // 48: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
-	27, // 49: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
-	26, // 50: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
-	43, // 51: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
-	25, // 52: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
-	46, // 53: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
-	47, // 54: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
-	36, // 55: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
-	24, // 56: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
-	23, // 57: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
-	49, // 58: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
-	50, // 59: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
-	51, // 60: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
-	33, // 61: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
-	52, // 62: kring.v1.CoordinatorSnapshot.standby:type_name -> kring.v1.StandbyNote
-	41, // 63: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	53, // 64: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	65, // [65:65] is the sub-list for method output_type
-	65, // [65:65] is the sub-list for method input_type
-	65, // [65:65] is the sub-list for extension type_name
-	65, // [65:65] is the sub-list for extension extendee
-	0,  // [0:65] is the sub-list for field type_name
+	39, // 29: kring.v1.SetTokenCommand.list:type_name -> kring.v1.AccessList
+	40, // 30: kring.v1.RegisterMemberCommand.member:type_name -> kring.v1.Member
+	41, // 31: kring.v1.FormClusterCommand.partitions:type_name -> kring.v1.Partition
+	40, // 32: kring.v1.SetGroupsCommand.members:type_name -> kring.v1.Member
+	41, // 33: kring.v1.ChangePartitionCommand.desired:type_name -> kring.v1.Partition
+	42, // 34: kring.v1.ChangePartitionCommand.asked_by:type_name -> kring.v1.Replica
+	43, // 35: kring.v1.ChangePartitionCommand.moves:type_name -> kring.v1.PlannedMove
+	8,  // 36: kring.v1.ChangePartitionsCommand.changes:type_name -> kring.v1.ChangePartitionCommand
+	21, // 37: kring.v1.RecoverPartitionsCommand.items:type_name -> kring.v1.RecoverPartitionsCommand.Item
+	22, // 38: kring.v1.SetMemberStatesCommand.changes:type_name -> kring.v1.SetMemberStatesCommand.MemberStateChange
+	44, // 39: kring.v1.StartOperationCommand.operation:type_name -> kring.v1.Operation
+	45, // 40: kring.v1.ChangeOperationCommand.state:type_name -> kring.v1.OperationState
+	46, // 41: kring.v1.ChangeOperationCommand.minimum:type_name -> kring.v1.Amount
+	47, // 42: kring.v1.SetRebalanceCommand.rebalance:type_name -> kring.v1.Rebalance
+	46, // 43: kring.v1.RemoveMemberCommand.minimum:type_name -> kring.v1.Amount
+	0,  // 44: kring.v1.ChangeCoordinatorCommand.kind:type_name -> kring.v1.ChangeCoordinatorCommand.Kind
+	37, // 45: kring.v1.AdoptCommand.settings:type_name -> kring.v1.Settings
+	40, // 46: kring.v1.AdoptCommand.members:type_name -> kring.v1.Member
+	41, // 47: kring.v1.AdoptCommand.partitions:type_name -> kring.v1.Partition
+	48, // 48: kring.v1.AdoptCommand.member_overrides:type_name -> kring.v1.MemberOverride
+	49, // 49: kring.v1.CoordinatorSnapshot.table:type_name -> kring.v1.Table
+	27, // 50: kring.v1.CoordinatorSnapshot.member_since:type_name -> kring.v1.CoordinatorSnapshot.MemberSince
+	26, // 51: kring.v1.CoordinatorSnapshot.retired_stores:type_name -> kring.v1.CoordinatorSnapshot.RetiredStore
+	44, // 52: kring.v1.CoordinatorSnapshot.operations:type_name -> kring.v1.Operation
+	25, // 53: kring.v1.CoordinatorSnapshot.operation_tokens:type_name -> kring.v1.CoordinatorSnapshot.OperationToken
+	47, // 54: kring.v1.CoordinatorSnapshot.rebalance:type_name -> kring.v1.Rebalance
+	48, // 55: kring.v1.CoordinatorSnapshot.member_overrides:type_name -> kring.v1.MemberOverride
+	36, // 56: kring.v1.CoordinatorSnapshot.events:type_name -> kring.v1.Event
+	24, // 57: kring.v1.CoordinatorSnapshot.leaving_coordinators:type_name -> kring.v1.CoordinatorSnapshot.LeavingCoordinator
+	23, // 58: kring.v1.CoordinatorSnapshot.restored:type_name -> kring.v1.CoordinatorSnapshot.Restored
+	39, // 59: kring.v1.CoordinatorSnapshot.access:type_name -> kring.v1.AccessList
+	50, // 60: kring.v1.CoordinatorSnapshot.backups:type_name -> kring.v1.BackupNotes
+	51, // 61: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
+	33, // 62: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
+	52, // 63: kring.v1.CoordinatorSnapshot.standby:type_name -> kring.v1.StandbyNote
+	42, // 64: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	53, // 65: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }

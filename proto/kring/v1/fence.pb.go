@@ -95,7 +95,7 @@ type NoteStandbyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // of the present fence
 	Progress      *StandbyProgress       `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
-	BeginsLoad    bool                   `protobuf:"varint,3,opt,name=begins_load,json=beginsLoad,proto3" json:"begins_load,omitempty"` // all keys will be written again, so StandbyNote.lost ends
+	BeginsLoad    bool                   `protobuf:"varint,3,opt,name=begins_load,json=beginsLoad,proto3" json:"begins_load,omitempty"` // the progress takes account of all recoveries so far, so StandbyNote.lost ends
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,12 +152,15 @@ func (x *NoteStandbyRequest) GetBeginsLoad() bool {
 }
 
 type FenceState struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Fence         *Fence                 `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
-	Standby       *StandbyNote           `protobuf:"bytes,2,opt,name=standby,proto3" json:"standby,omitempty"` // absent: the cluster has never followed a backup
-	ClusterId     string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Fence            *Fence                 `protobuf:"bytes,1,opt,name=fence,proto3" json:"fence,omitempty"`
+	Standby          *StandbyNote           `protobuf:"bytes,2,opt,name=standby,proto3" json:"standby,omitempty"` // absent: the cluster has never followed a backup
+	ClusterId        string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Level            uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`                                                 // of the cluster; 0: the leader's release knows only level 9
+	Recoveries       uint64                 `protobuf:"fixed64,5,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                                      // changes with every start of a node and every recovery: acknowledged writes can vanish only then
+	TokensUnixMillis int64                  `protobuf:"varint,6,opt,name=tokens_unix_millis,json=tokensUnixMillis,proto3" json:"tokens_unix_millis,omitempty"` // AccessList.source_unix_millis
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *FenceState) Reset() {
@@ -211,13 +214,34 @@ func (x *FenceState) GetClusterId() string {
 	return ""
 }
 
+func (x *FenceState) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *FenceState) GetRecoveries() uint64 {
+	if x != nil {
+		return x.Recoveries
+	}
+	return 0
+}
+
+func (x *FenceState) GetTokensUnixMillis() int64 {
+	if x != nil {
+		return x.TokensUnixMillis
+	}
+	return 0
+}
+
 // StandbyNote is what the coordinators know of a standby. It stays after the promotion.
 type StandbyNote struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Progress          *StandbyProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
 	NotedUnixMillis   int64                  `protobuf:"varint,2,opt,name=noted_unix_millis,json=notedUnixMillis,proto3" json:"noted_unix_millis,omitempty"`
 	CurrentUnixMillis int64                  `protobuf:"varint,3,opt,name=current_unix_millis,json=currentUnixMillis,proto3" json:"current_unix_millis,omitempty"` // StandbyProgress.moment_unix_millis, but not later than its first report; the lag counts from it
-	Lost              bool                   `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`                                                      // a recovery may have dropped applied writes, so all keys must be written again
+	Lost              bool                   `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`                                                      // a recovery may have dropped applied writes, so the progress is not proven
 	Tokens            []string               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                                   // names of the tokens that came from the source; sorted
 	ClashingTokens    []string               `protobuf:"bytes,6,rep,name=clashing_tokens,json=clashingTokens,proto3" json:"clashing_tokens,omitempty"`             // of the source, which were not copied because of a token of the standby
 	HasTokens         bool                   `protobuf:"varint,7,opt,name=has_tokens,json=hasTokens,proto3" json:"has_tokens,omitempty"`                           // the backup has had a list of tokens
@@ -317,8 +341,12 @@ type StandbyProgress struct {
 	SourceReadOnly   bool                   `protobuf:"varint,8,opt,name=source_read_only,json=sourceReadOnly,proto3" json:"source_read_only,omitempty"`       // at that moment
 	LowestVersion    uint64                 `protobuf:"varint,9,opt,name=lowest_version,json=lowestVersion,proto3" json:"lowest_version,omitempty"`            // no key of the standby has a lower one
 	Problem          string                 `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`                                             // why the standby cannot advance; at most 512 bytes
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// From cluster level 10 on.
+	Round         uint64 `protobuf:"varint,11,opt,name=round,proto3" json:"round,omitempty"`                                // rises with each StandbyRecord; 0: the keys have none
+	TokensStale   bool   `protobuf:"varint,12,opt,name=tokens_stale,json=tokensStale,proto3" json:"tokens_stale,omitempty"` // the continuous backup could not read the source's tokens at that moment
+	Recoveries    uint64 `protobuf:"fixed64,13,opt,name=recoveries,proto3" json:"recoveries,omitempty"`                     // FenceState.recoveries when the applier last checked the keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StandbyProgress) Reset() {
@@ -421,6 +449,97 @@ func (x *StandbyProgress) GetProblem() string {
 	return ""
 }
 
+func (x *StandbyProgress) GetRound() uint64 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
+}
+
+func (x *StandbyProgress) GetTokensStale() bool {
+	if x != nil {
+		return x.TokensStale
+	}
+	return false
+}
+
+func (x *StandbyProgress) GetRecoveries() uint64 {
+	if x != nil {
+		return x.Recoveries
+	}
+	return 0
+}
+
+// StandbyRecord is a value among the keys of a standby, from cluster level 10 on. So it survives what they survive, and goes back
+// with them. One key has the whole record. Each partition also has a stamp: the progress when the partition was last written.
+type StandbyRecord struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Progress         *StandbyProgress       `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	Stamps           []uint64               `protobuf:"varint,2,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`                                        // the round of each partition's stamp
+	TokensUnixMillis int64                  `protobuf:"varint,3,opt,name=tokens_unix_millis,json=tokensUnixMillis,proto3" json:"tokens_unix_millis,omitempty"` // as in FenceState
+	Promoted         bool                   `protobuf:"varint,4,opt,name=promoted,proto3" json:"promoted,omitempty"`                                           // clients may have written
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *StandbyRecord) Reset() {
+	*x = StandbyRecord{}
+	mi := &file_kring_v1_fence_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StandbyRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StandbyRecord) ProtoMessage() {}
+
+func (x *StandbyRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_fence_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StandbyRecord.ProtoReflect.Descriptor instead.
+func (*StandbyRecord) Descriptor() ([]byte, []int) {
+	return file_kring_v1_fence_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StandbyRecord) GetProgress() *StandbyProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *StandbyRecord) GetStamps() []uint64 {
+	if x != nil {
+		return x.Stamps
+	}
+	return nil
+}
+
+func (x *StandbyRecord) GetTokensUnixMillis() int64 {
+	if x != nil {
+		return x.TokensUnixMillis
+	}
+	return 0
+}
+
+func (x *StandbyRecord) GetPromoted() bool {
+	if x != nil {
+		return x.Promoted
+	}
+	return false
+}
+
 // SegmentPlace is the place after a segment of a continuous backup.
 type SegmentPlace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -432,7 +551,7 @@ type SegmentPlace struct {
 
 func (x *SegmentPlace) Reset() {
 	*x = SegmentPlace{}
-	mi := &file_kring_v1_fence_proto_msgTypes[5]
+	mi := &file_kring_v1_fence_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +563,7 @@ func (x *SegmentPlace) String() string {
 func (*SegmentPlace) ProtoMessage() {}
 
 func (x *SegmentPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_fence_proto_msgTypes[5]
+	mi := &file_kring_v1_fence_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +576,7 @@ func (x *SegmentPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SegmentPlace.ProtoReflect.Descriptor instead.
 func (*SegmentPlace) Descriptor() ([]byte, []int) {
-	return file_kring_v1_fence_proto_rawDescGZIP(), []int{5}
+	return file_kring_v1_fence_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SegmentPlace) GetFolder() string {
@@ -478,13 +597,14 @@ func (x *SegmentPlace) GetSegments() uint32 {
 type AwaitFenceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	WithRecord    bool                   `protobuf:"varint,2,opt,name=with_record,json=withRecord,proto3" json:"with_record,omitempty"` // a gateway then reads the keys that hold a StandbyRecord; from cluster level 10 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AwaitFenceRequest) Reset() {
 	*x = AwaitFenceRequest{}
-	mi := &file_kring_v1_fence_proto_msgTypes[6]
+	mi := &file_kring_v1_fence_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +616,7 @@ func (x *AwaitFenceRequest) String() string {
 func (*AwaitFenceRequest) ProtoMessage() {}
 
 func (x *AwaitFenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_fence_proto_msgTypes[6]
+	mi := &file_kring_v1_fence_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +629,7 @@ func (x *AwaitFenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitFenceRequest.ProtoReflect.Descriptor instead.
 func (*AwaitFenceRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_fence_proto_rawDescGZIP(), []int{6}
+	return file_kring_v1_fence_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AwaitFenceRequest) GetNumber() uint64 {
@@ -519,17 +639,26 @@ func (x *AwaitFenceRequest) GetNumber() uint64 {
 	return 0
 }
 
+func (x *AwaitFenceRequest) GetWithRecord() bool {
+	if x != nil {
+		return x.WithRecord
+	}
+	return false
+}
+
 type AwaitFenceResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partitions    []*BackupPosition      `protobuf:"bytes,1,rep,name=partitions,proto3" json:"partitions,omitempty"` // from a node; only partition and epoch
 	Down          []string               `protobuf:"bytes,2,rep,name=down,proto3" json:"down,omitempty"`             // from a gateway: the nodes that it has not asked. They take no write before they know the fence
+	Record        []*BackupRecord        `protobuf:"bytes,3,rep,name=record,proto3" json:"record,omitempty"`         // from a gateway: see with_record
+	Number        uint64                 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`        // of the latest fence that a node obeys; 0: its release does not say
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AwaitFenceResponse) Reset() {
 	*x = AwaitFenceResponse{}
-	mi := &file_kring_v1_fence_proto_msgTypes[7]
+	mi := &file_kring_v1_fence_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +670,7 @@ func (x *AwaitFenceResponse) String() string {
 func (*AwaitFenceResponse) ProtoMessage() {}
 
 func (x *AwaitFenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_fence_proto_msgTypes[7]
+	mi := &file_kring_v1_fence_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +683,7 @@ func (x *AwaitFenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AwaitFenceResponse.ProtoReflect.Descriptor instead.
 func (*AwaitFenceResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_fence_proto_rawDescGZIP(), []int{7}
+	return file_kring_v1_fence_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AwaitFenceResponse) GetPartitions() []*BackupPosition {
@@ -571,6 +700,20 @@ func (x *AwaitFenceResponse) GetDown() []string {
 	return nil
 }
 
+func (x *AwaitFenceResponse) GetRecord() []*BackupRecord {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *AwaitFenceResponse) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
 type StandbyProgress_Load struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	BackupUnixMillis int64                  `protobuf:"varint,1,opt,name=backup_unix_millis,json=backupUnixMillis,proto3" json:"backup_unix_millis,omitempty"`
@@ -583,7 +726,7 @@ type StandbyProgress_Load struct {
 
 func (x *StandbyProgress_Load) Reset() {
 	*x = StandbyProgress_Load{}
-	mi := &file_kring_v1_fence_proto_msgTypes[8]
+	mi := &file_kring_v1_fence_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -595,7 +738,7 @@ func (x *StandbyProgress_Load) String() string {
 func (*StandbyProgress_Load) ProtoMessage() {}
 
 func (x *StandbyProgress_Load) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_fence_proto_msgTypes[8]
+	mi := &file_kring_v1_fence_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -653,13 +796,18 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x125\n" +
 	"\bprogress\x18\x02 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12\x1f\n" +
 	"\vbegins_load\x18\x03 \x01(\bR\n" +
-	"beginsLoad\"\x83\x01\n" +
+	"beginsLoad\"\xe7\x01\n" +
 	"\n" +
 	"FenceState\x12%\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0f.kring.v1.FenceR\x05fence\x12/\n" +
 	"\astandby\x18\x02 \x01(\v2\x15.kring.v1.StandbyNoteR\astandby\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x03 \x01(\tR\tclusterId\"\x94\x02\n" +
+	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12\x14\n" +
+	"\x05level\x18\x04 \x01(\rR\x05level\x12\x1e\n" +
+	"\n" +
+	"recoveries\x18\x05 \x01(\x06R\n" +
+	"recoveries\x12,\n" +
+	"\x12tokens_unix_millis\x18\x06 \x01(\x03R\x10tokensUnixMillis\"\x94\x02\n" +
 	"\vStandbyNote\x125\n" +
 	"\bprogress\x18\x01 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12*\n" +
 	"\x11noted_unix_millis\x18\x02 \x01(\x03R\x0fnotedUnixMillis\x12.\n" +
@@ -668,7 +816,7 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\x06tokens\x18\x05 \x03(\tR\x06tokens\x12'\n" +
 	"\x0fclashing_tokens\x18\x06 \x03(\tR\x0eclashingTokens\x12\x1d\n" +
 	"\n" +
-	"has_tokens\x18\a \x01(\bR\thasTokens\"\x8c\x04\n" +
+	"has_tokens\x18\a \x01(\bR\thasTokens\"\xe5\x04\n" +
 	"\x0fStandbyProgress\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\x04R\x06report\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
@@ -680,24 +828,38 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\x10source_read_only\x18\b \x01(\bR\x0esourceReadOnly\x12%\n" +
 	"\x0elowest_version\x18\t \x01(\x04R\rlowestVersion\x12\x18\n" +
 	"\aproblem\x18\n" +
-	" \x01(\tR\aproblem\x1a~\n" +
+	" \x01(\tR\aproblem\x12\x14\n" +
+	"\x05round\x18\v \x01(\x04R\x05round\x12!\n" +
+	"\ftokens_stale\x18\f \x01(\bR\vtokensStale\x12\x1e\n" +
+	"\n" +
+	"recoveries\x18\r \x01(\x06R\n" +
+	"recoveries\x1a~\n" +
 	"\x04Load\x12,\n" +
 	"\x12backup_unix_millis\x18\x01 \x01(\x03R\x10backupUnixMillis\x12\x12\n" +
 	"\x04done\x18\x02 \x01(\rR\x04done\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x03 \x01(\rR\n" +
 	"partitions\x12\x14\n" +
-	"\x05first\x18\x04 \x01(\bR\x05first\"B\n" +
+	"\x05first\x18\x04 \x01(\bR\x05first\"\xa8\x01\n" +
+	"\rStandbyRecord\x125\n" +
+	"\bprogress\x18\x01 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12\x16\n" +
+	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12,\n" +
+	"\x12tokens_unix_millis\x18\x03 \x01(\x03R\x10tokensUnixMillis\x12\x1a\n" +
+	"\bpromoted\x18\x04 \x01(\bR\bpromoted\"B\n" +
 	"\fSegmentPlace\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x1a\n" +
-	"\bsegments\x18\x02 \x01(\rR\bsegments\"+\n" +
+	"\bsegments\x18\x02 \x01(\rR\bsegments\"L\n" +
 	"\x11AwaitFenceRequest\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x04R\x06number\"b\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1f\n" +
+	"\vwith_record\x18\x02 \x01(\bR\n" +
+	"withRecord\"\xaa\x01\n" +
 	"\x12AwaitFenceResponse\x128\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x18.kring.v1.BackupPositionR\n" +
 	"partitions\x12\x12\n" +
-	"\x04down\x18\x02 \x03(\tR\x04down2\x9b\x01\n" +
+	"\x04down\x18\x02 \x03(\tR\x04down\x12.\n" +
+	"\x06record\x18\x03 \x03(\v2\x16.kring.v1.BackupRecordR\x06record\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number2\x9b\x01\n" +
 	"\x13FenceControlService\x12A\n" +
 	"\vChangeFence\x12\x1c.kring.v1.ChangeFenceRequest\x1a\x14.kring.v1.FenceState\x12A\n" +
 	"\vNoteStandby\x12\x1c.kring.v1.NoteStandbyRequest\x1a\x14.kring.v1.FenceState2W\n" +
@@ -717,43 +879,47 @@ func file_kring_v1_fence_proto_rawDescGZIP() []byte {
 	return file_kring_v1_fence_proto_rawDescData
 }
 
-var file_kring_v1_fence_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_kring_v1_fence_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_kring_v1_fence_proto_goTypes = []any{
 	(*ChangeFenceRequest)(nil),   // 0: kring.v1.ChangeFenceRequest
 	(*NoteStandbyRequest)(nil),   // 1: kring.v1.NoteStandbyRequest
 	(*FenceState)(nil),           // 2: kring.v1.FenceState
 	(*StandbyNote)(nil),          // 3: kring.v1.StandbyNote
 	(*StandbyProgress)(nil),      // 4: kring.v1.StandbyProgress
-	(*SegmentPlace)(nil),         // 5: kring.v1.SegmentPlace
-	(*AwaitFenceRequest)(nil),    // 6: kring.v1.AwaitFenceRequest
-	(*AwaitFenceResponse)(nil),   // 7: kring.v1.AwaitFenceResponse
-	(*StandbyProgress_Load)(nil), // 8: kring.v1.StandbyProgress.Load
-	(*Fence)(nil),                // 9: kring.v1.Fence
-	(*AccessList)(nil),           // 10: kring.v1.AccessList
-	(*BackupPosition)(nil),       // 11: kring.v1.BackupPosition
+	(*StandbyRecord)(nil),        // 5: kring.v1.StandbyRecord
+	(*SegmentPlace)(nil),         // 6: kring.v1.SegmentPlace
+	(*AwaitFenceRequest)(nil),    // 7: kring.v1.AwaitFenceRequest
+	(*AwaitFenceResponse)(nil),   // 8: kring.v1.AwaitFenceResponse
+	(*StandbyProgress_Load)(nil), // 9: kring.v1.StandbyProgress.Load
+	(*Fence)(nil),                // 10: kring.v1.Fence
+	(*AccessList)(nil),           // 11: kring.v1.AccessList
+	(*BackupPosition)(nil),       // 12: kring.v1.BackupPosition
+	(*BackupRecord)(nil),         // 13: kring.v1.BackupRecord
 }
 var file_kring_v1_fence_proto_depIdxs = []int32{
-	9,  // 0: kring.v1.ChangeFenceRequest.next:type_name -> kring.v1.Fence
-	10, // 1: kring.v1.ChangeFenceRequest.tokens:type_name -> kring.v1.AccessList
+	10, // 0: kring.v1.ChangeFenceRequest.next:type_name -> kring.v1.Fence
+	11, // 1: kring.v1.ChangeFenceRequest.tokens:type_name -> kring.v1.AccessList
 	4,  // 2: kring.v1.NoteStandbyRequest.progress:type_name -> kring.v1.StandbyProgress
-	9,  // 3: kring.v1.FenceState.fence:type_name -> kring.v1.Fence
+	10, // 3: kring.v1.FenceState.fence:type_name -> kring.v1.Fence
 	3,  // 4: kring.v1.FenceState.standby:type_name -> kring.v1.StandbyNote
 	4,  // 5: kring.v1.StandbyNote.progress:type_name -> kring.v1.StandbyProgress
-	8,  // 6: kring.v1.StandbyProgress.load:type_name -> kring.v1.StandbyProgress.Load
-	5,  // 7: kring.v1.StandbyProgress.applied:type_name -> kring.v1.SegmentPlace
-	5,  // 8: kring.v1.StandbyProgress.applying:type_name -> kring.v1.SegmentPlace
-	11, // 9: kring.v1.AwaitFenceResponse.partitions:type_name -> kring.v1.BackupPosition
-	0,  // 10: kring.v1.FenceControlService.ChangeFence:input_type -> kring.v1.ChangeFenceRequest
-	1,  // 11: kring.v1.FenceControlService.NoteStandby:input_type -> kring.v1.NoteStandbyRequest
-	6,  // 12: kring.v1.FenceService.AwaitFence:input_type -> kring.v1.AwaitFenceRequest
-	2,  // 13: kring.v1.FenceControlService.ChangeFence:output_type -> kring.v1.FenceState
-	2,  // 14: kring.v1.FenceControlService.NoteStandby:output_type -> kring.v1.FenceState
-	7,  // 15: kring.v1.FenceService.AwaitFence:output_type -> kring.v1.AwaitFenceResponse
-	13, // [13:16] is the sub-list for method output_type
-	10, // [10:13] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	9,  // 6: kring.v1.StandbyProgress.load:type_name -> kring.v1.StandbyProgress.Load
+	6,  // 7: kring.v1.StandbyProgress.applied:type_name -> kring.v1.SegmentPlace
+	6,  // 8: kring.v1.StandbyProgress.applying:type_name -> kring.v1.SegmentPlace
+	4,  // 9: kring.v1.StandbyRecord.progress:type_name -> kring.v1.StandbyProgress
+	12, // 10: kring.v1.AwaitFenceResponse.partitions:type_name -> kring.v1.BackupPosition
+	13, // 11: kring.v1.AwaitFenceResponse.record:type_name -> kring.v1.BackupRecord
+	0,  // 12: kring.v1.FenceControlService.ChangeFence:input_type -> kring.v1.ChangeFenceRequest
+	1,  // 13: kring.v1.FenceControlService.NoteStandby:input_type -> kring.v1.NoteStandbyRequest
+	7,  // 14: kring.v1.FenceService.AwaitFence:input_type -> kring.v1.AwaitFenceRequest
+	2,  // 15: kring.v1.FenceControlService.ChangeFence:output_type -> kring.v1.FenceState
+	2,  // 16: kring.v1.FenceControlService.NoteStandby:output_type -> kring.v1.FenceState
+	8,  // 17: kring.v1.FenceService.AwaitFence:output_type -> kring.v1.AwaitFenceResponse
+	15, // [15:18] is the sub-list for method output_type
+	12, // [12:15] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_fence_proto_init() }
@@ -770,7 +936,7 @@ func file_kring_v1_fence_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_fence_proto_rawDesc), len(file_kring_v1_fence_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
