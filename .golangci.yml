@@ -118,6 +118,7 @@ linters:
             - github.com/kringdb/kring/proto
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/ringpb
+            - github.com/kringdb/kring/internal/role
             - github.com/kringdb/kring/internal/wording
           deny: &decides
             - {pkg: github.com/kringdb/kring, desc: "what coordinators decide depends on ring, proto and coordinator/state alone"}
@@ -181,6 +182,7 @@ linters:
           allow:
             - github.com/kringdb/kring/proto
             - github.com/kringdb/kring/ring$
+            - github.com/kringdb/kring/internal/role
             - github.com/kringdb/kring/ring/access
             - github.com/kringdb/kring/ring/ringpb
             - github.com/kringdb/kring/coordinator/state$
