@@ -9,8 +9,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -96,6 +98,7 @@ func (c *Coordinator) putToken(ctx context.Context, req *kringv1.PutTokenRequest
 	if err := access.Check(req.GetToken()); err != nil {
 		return nil, err
 	}
+	req.Token.Copied = false
 	err := c.setToken(ctx, req.GetToken().GetName(), req.GetToken())
 	return &kringv1.PutTokenResponse{Version: c.machine.tokens().encoded.GetVersion()}, err
 }
@@ -119,6 +122,10 @@ func (l *leader) createFirstToken(now time.Time) error {
 }
 
 func (c *Coordinator) revokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
+	if settings, note := c.machine.fence(); settings.Fence.Standby() && settings.Level < role.RecordLevel && slices.Contains(note.GetTokens(), req.GetName()) {
+		return nil, kverr.Newf(kverr.Conflict, "below cluster level %d, this standby would copy the token again: revoke it at the source, or "+
+			"first run 'kring level raise' here", role.RecordLevel)
+	}
 	existed := c.machine.tokens().encoded == nil && req.GetName() == access.Anonymous
 	for _, t := range c.machine.tokens().encoded.GetTokens() {
 		existed = existed || t.GetName() == req.GetName()
@@ -136,7 +143,13 @@ func (c *Coordinator) setToken(_ context.Context, name string, token *kringv1.To
 }
 
 func (c *Coordinator) listTokens(context.Context, *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {
-	list := c.machine.tokens().encoded
+	list := proto.CloneOf(c.machine.tokens().encoded)
+	if list != nil { // backups carry the list into clusters of any level
+		list.Revoked, list.SourceUnixMillis = nil, 0
+		for _, t := range list.Tokens {
+			t.Copied = false
+		}
+	}
 	return &kringv1.ListTokensResponse{List: list, Behind: c.beats.behindAccess(list.GetVersion(), time.Now())}, nil
 }
 

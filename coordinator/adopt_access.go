@@ -5,6 +5,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/internal/adopt"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -30,8 +31,12 @@ func (l *leader) adoptAccess(f *adopt.Finding) error {
 		return nil
 	}
 	// The state accepts tokens only from a certain level on, and the backup may be older than that level.
-	f.Table.Settings.Level = max(f.Table.Settings.Level, ring.TokenLevel)
-	if s.Table.Settings.Level < ring.TokenLevel {
+	needed := uint32(ring.TokenLevel)
+	if role.OfStandby(f.Access.GetList()) {
+		needed = role.RecordLevel
+	}
+	f.Table.Settings.Level = max(f.Table.Settings.Level, needed)
+	if s.Table.Settings.Level < needed {
 		commands = append([]*kringv1.CoordinatorCommand{state.RaiseLevelTo(f.Table.Settings.Level)}, commands...)
 	}
 	for _, cmd := range commands {

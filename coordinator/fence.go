@@ -7,14 +7,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/access"
-	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// maxProgressBytes bounds the report of a standby's follower.
+// maxProgressBytes bounds the report of a standby's applier.
 const maxProgressBytes = 2 << 10
 
 // fenceServer serves the calls for read-only clusters and standbys. coordinator/state/fence.go has the rules.
@@ -55,14 +55,22 @@ func (s fenceServer) decide(name string, cmd *kringv1.CoordinatorCommand) (*krin
 	if err := s.c.checkDeciding(); err != nil {
 		return nil, err
 	}
-	if level := s.c.mapFeed.table().Settings.Level; level < ring.FenceLevel {
+	level := s.c.mapFeed.table().Settings.Level
+	if level < ring.FenceLevel {
 		return nil, kverr.Newf(kverr.UpgradeFirst, "read-only clusters and standbys need cluster level %d, and the level is %d", ring.FenceLevel, level)
+	}
+	state.DiscardUnknown(cmd.ProtoReflect())
+	if p := cmd.GetNoteStandby().GetProgress(); level < role.RecordLevel &&
+		(p.GetRound() != 0 || p.GetRecoveries() != 0 || p.GetTokensStale() || role.OfStandby(cmd.GetChangeFence().GetTokens())) {
+		return nil, kverr.Newf(kverr.UpgradeFirst, "this request needs cluster level %d, and the level is %d", role.RecordLevel, level)
 	}
 	if _, err := s.c.proposeRepeatable(name, cmd); err != nil {
 		return nil, err
 	}
-	settings, note := s.c.machine.fence()
-	return &kringv1.FenceState{Fence: ringpb.FromFence(settings.Fence), Standby: note, ClusterId: settings.ClusterID}, nil
+	m := s.c.machine
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return role.StateOf(m.state.Table, m.state.Standby, m.state.Access), nil
 }
 
 // fence returns the settings, and the note of a standby, which must not be modified.

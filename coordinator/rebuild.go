@@ -107,5 +107,6 @@ func (cfg *RebuildConfig) access(f *adopt.Finding) *kringv1.AccessList {
 	return &kringv1.AccessList{
 		Version: uint64(time.Now().Unix()) << restoredIndexShift, // above all earlier versions
 		Tokens:  f.Access.GetList().GetTokens(),
+		Revoked: f.Access.GetList().GetRevoked(), SourceUnixMillis: f.Access.GetList().GetSourceUnixMillis(),
 	}
 }

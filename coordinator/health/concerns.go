@@ -58,6 +58,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	l.addOutgrown(in.State.Table)
 	l.addStoppedBackups(in)
 	l.addFence(in)
+	l.adaptToFence(in)
 	for _, c := range in.Clashes {
 		l.add(c.GetMember(), concern.New(concern.Clash, "stop the processes after the first, or give them an ID and a directory of their own",
 			"runs at %s and %s", c.GetAddress(), strings.Join(c.GetOthers(), ", ")))

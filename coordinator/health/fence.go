@@ -1,6 +1,7 @@
 package health
 
 import (
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/ring"
@@ -10,8 +11,8 @@ import (
 const (
 	// maxStandbyLag is how old the state of a standby may be. An idle continuous backup gives a sign of life every 15 s.
 	maxStandbyLag = 30 * time.Second
-	// maxFollowerSilence is how long the follower of a standby may report nothing. It reports every 2 s.
-	maxFollowerSilence = 15 * time.Second
+	// maxApplierSilence is how long the applier of a standby may report nothing. It reports every 2 s.
+	maxApplierSilence = 15 * time.Second
 )
 
 // addFence adds a warning for a read-only cluster, and a problem for a standby that could not take over with recent keys.
@@ -19,7 +20,7 @@ func (l *list) addFence(in *Input) {
 	switch in.State.Table.Settings.Fence.Mode {
 	case ring.FenceClosing:
 		l.add("", concern.New(concern.ReadOnly, "run 'kring readonly on' again, or 'kring readonly off'",
-			"the cluster is becoming read-only, and some nodes may still take writes"))
+			"the cluster is becoming read-only or writable, and some nodes may take writes"))
 	case ring.FenceReadOnly:
 		l.add("", concern.New(concern.ReadOnly, "if it is meant to take writes, run 'kring readonly off'", "the cluster is read-only"))
 	case ring.FenceStandby, ring.FencePromoting:
@@ -37,15 +38,37 @@ func (l *list) addStandby(in *Input) {
 	switch {
 	case in.State.Table.Settings.Fence.Mode == ring.FencePromoting:
 		add("if it no longer runs, repeat 'kring restore TARGET --promote'", "the promotion of the standby is not finished")
-	case in.Now.Sub(noted) > maxFollowerSilence:
-		add("start 'kring restore TARGET --follow' again, or read its log", "the follower of the standby has reported nothing since %s",
+	case n.GetLost():
+		add("start 'kring restore TARGET --follow' unless it runs", "after a recovery, the applier must check which keys the standby has")
+	case in.Now.Sub(noted) > maxApplierSilence:
+		add("start 'kring restore TARGET --follow' again, or read its log", "the applier of the standby has reported nothing since %s",
 			noted.UTC().Format(time.RFC3339))
 	case p.GetProblem() != "":
 		add("read the log of 'kring restore --follow'", "the standby cannot advance: %s", p.GetProblem())
-	case p.GetLoad() != nil || p.GetApplied() == nil || n.GetLost():
+	case p.GetLoad() != nil || p.GetApplied() == nil:
 		add("wait; a promotion would first complete that", "the standby is loading a backup, so its keys are not those of one moment")
 	case in.Now.Sub(current) > maxStandbyLag:
 		add("check the source and its continuous backup; if the source is lost, run 'kring restore TARGET --promote'",
 			"the standby has nothing newer than %s", current.UTC().Format(time.RFC3339))
+	case p.GetTokensStale() && n.GetHasTokens():
+		add("give the source's continuous backup the token of an administrator, or read its log",
+			"the tokens of the standby no longer follow the source, so revoked ones may still work")
 	}
+}
+
+// adaptToFence corrects the remedies that need a write, which a closed fence refuses.
+func (l list) adaptToFence(in *Input) {
+	for _, c := range l {
+		c.Remedy = fencedRemedy(in, c.GetRemedy())
+	}
+}
+
+func fencedRemedy(in *Input, remedy string) string {
+	switch f := in.State.Table.Settings.Fence; {
+	case f.Standby() && in.State.Standby.GetProgress().GetApplied() != nil: // during a load, no delete arrives
+		return strings.Replace(remedy, "delete keys", "remove keys at the source", 1)
+	case f.Closed():
+		return strings.Replace(remedy, ", delete keys", "", 1)
+	}
+	return remedy
 }

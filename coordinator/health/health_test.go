@@ -160,11 +160,12 @@ func TestEveryKindOfConcern(t *testing.T) {
 		concern.ReadOnly:        {fenced(ring.FenceClosing, nil), fenced(ring.FenceReadOnly, nil)},
 		concern.StandbyBehind: {
 			fenced(ring.FencePromoting, func(*kringv1.StandbyNote) {}),
-			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.NotedUnixMillis -= maxFollowerSilence.Milliseconds() + 1000 }),
+			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.NotedUnixMillis -= maxApplierSilence.Milliseconds() + 1000 }),
 			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.CurrentUnixMillis -= maxStandbyLag.Milliseconds() + 1000 }),
 			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.Progress.Problem = "the target is down" }),
 			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.Progress.Applied = nil }),
 			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.Lost = true }),
+			fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.HasTokens, n.Progress.TokensStale = true, true }),
 		},
 		concern.GatewayPath:        {reports(concern.GatewayPath)},
 		concern.Detour:             {reports(concern.Detour)},
@@ -233,5 +234,17 @@ func fenced(mode ring.FenceMode, change func(*kringv1.StandbyNote)) func(*cluste
 			c.State.Standby = &kringv1.StandbyNote{Progress: progress, NotedUnixMillis: now, CurrentUnixMillis: now}
 			change(c.State.Standby)
 		}
+	}
+}
+
+func TestNoRemedyNeedsAWriteThatTheFenceRefuses(t *testing.T) {
+	for want, change := range map[string]func(*cluster){
+		"free space, delete keys, or add a node":               fenced(ring.FenceOpen, nil),
+		"free space, remove keys at the source, or add a node": fenced(ring.FenceStandby, func(*kringv1.StandbyNote) {}),
+		"free space, or add a node":                            fenced(ring.FenceStandby, func(n *kringv1.StandbyNote) { n.Progress.Applied = nil }),
+	} {
+		c := healthy()
+		change(c)
+		require.Equal(t, want, fencedRemedy(&c.Input, "free space, delete keys, or add a node"))
 	}
 }

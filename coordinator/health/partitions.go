@@ -39,7 +39,7 @@ func Partitions(in *Input) (problems []*kringv1.PartitionProblem, waits []*kring
 			w = otherWaits
 		}
 		if byText[w] == nil {
-			byText[w] = &kringv1.Wait{Reason: w.reason, Remedy: w.remedy}
+			byText[w] = &kringv1.Wait{Reason: w.reason, Remedy: fencedRemedy(in, w.remedy)}
 			waits = append(waits, byText[w])
 		}
 		byText[w].Partitions = append(byText[w].Partitions, uint32(p.ID))

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -23,6 +25,11 @@ func (s *State) setToken(index uint64, c *kringv1.SetTokenCommand) error {
 		return kverr.Newf(kverr.UpgradeFirst, "tokens need cluster level %d, and the level is %d: once all members run this release, run "+
 			"'kring level raise'", ring.TokenLevel, s.Table.Settings.Level)
 	}
+	if list := c.GetList(); list != nil {
+		s.Access = proto.CloneOf(list)
+		s.Access.Version = index
+		return nil
+	}
 	tokens := s.tokens()
 	byName := func(t *kringv1.Token, name string) int { return cmp.Compare(t.GetName(), name) }
 	at, found := slices.BinarySearchFunc(tokens, c.GetName(), byName)
@@ -39,14 +46,20 @@ func (s *State) setToken(index uint64, c *kringv1.SetTokenCommand) error {
 	default:
 		next = slices.Insert(next, at, c.GetToken())
 	}
-	s.Access = &kringv1.AccessList{Version: index, Tokens: next}
-	s.ownToken(c.GetName())
+	s.replaceTokens(index, next)
+	if found {
+		s.retireToken(tokens[at])
+	}
 	what := "was revoked"
 	if c.GetToken() != nil {
 		what = "was created"
 	}
 	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf("the token %s %s", c.GetName(), what)})
 	return nil
+}
+
+func (s *State) replaceTokens(index uint64, tokens []*kringv1.Token) {
+	s.Access = &kringv1.AccessList{Version: index, Tokens: tokens, Revoked: s.Access.GetRevoked(), SourceUnixMillis: s.Access.GetSourceUnixMillis()}
 }
 
 // tokens returns the present tokens, sorted by name. They must not be modified.

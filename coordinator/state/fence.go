@@ -1,12 +1,12 @@
 package state
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -36,19 +36,20 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	case c.GetNumber() != old.Number:
 		return nil
 	case c.GetNext() == nil && old.Standby() && c.GetTokens() != nil:
-		return s.copyTokens(index, c.GetTokens().GetTokens())
+		return s.copyTokens(index, now, c.GetTokens())
 	case c.GetNext() == nil:
 		return nil
 	}
 	f := ringpb.ToFence(c.GetNext())
 	promotes := old.Standby() && !f.Closed()
 	f.Number, f.Promoted = max(index, old.Number+1), old.Promoted || promotes
+	withdraws := old.Mode == ring.FenceReadOnly && f.Mode == ring.FenceClosing && s.keepsRecord() // see role.ReadOnlyLasts
 	switch {
-	case !slices.Contains(fenceSteps[old.Mode], f.Mode):
+	case !withdraws && !slices.Contains(fenceSteps[old.Mode], f.Mode):
 		return kverr.Newf(kverr.Conflict, "the fence cannot change from mode %d to mode %d", old.Mode, f.Mode)
 	case f.Standby() && old.Promoted:
 		return kverr.New(kverr.Conflict, "this cluster was promoted, and never becomes a standby again")
-	case promotes && !c.GetAbandon() && !atCut(s.Standby):
+	case promotes && !c.GetAbandon() && !role.AtCut(s.Standby):
 		return kverr.New(kverr.Conflict, "the keys of the standby are not those of one moment: run the command again")
 	}
 	next := *s.Table
@@ -63,11 +64,7 @@ func (s *State) changeFence(index uint64, now int64, c *kringv1.ChangeFenceReque
 	return nil
 }
 
-// atCut reports whether the keys of a standby have exactly the state of one cut.
-func atCut(n *kringv1.StandbyNote) bool {
-	p := n.GetProgress()
-	return !n.GetLost() && p.GetApplied() != nil && p.GetApplying() == nil && p.GetLoad() == nil
-}
+func (s *State) keepsRecord() bool { return s.Table.Settings.Level >= role.RecordLevel }
 
 // noteStandby applies the command. The note is replaced and never modified, because others read it.
 func (s *State) noteStandby(now int64, c *kringv1.NoteStandbyRequest) {
@@ -92,49 +89,5 @@ func (s *State) nextStandbyNote() *kringv1.StandbyNote {
 func (s *State) doubtStandby() {
 	if s.Table.Settings.Fence.Standby() {
 		s.nextStandbyNote().Lost = true
-	}
-}
-
-// copyTokens replaces the tokens that came from a standby's source. The standby's own tokens stay as they are, so the source never
-// locks out an operator or the follower. It never gives everybody the rights of an administrator either.
-func (s *State) copyTokens(index uint64, source []*kringv1.Token) error {
-	before := s.tokens()
-	own := slices.DeleteFunc(slices.Clone(before), func(t *kringv1.Token) bool {
-		_, copied := slices.BinarySearch(s.Standby.GetTokens(), t.GetName())
-		return copied
-	})
-	next := slices.Clone(own)
-	var copied, clashing []string
-	for _, t := range source {
-		clashes := slices.ContainsFunc(own, func(o *kringv1.Token) bool {
-			return o.GetName() == t.GetName() || len(o.GetHash()) > 0 && bytes.Equal(o.GetHash(), t.GetHash())
-		})
-		switch {
-		case t.GetName() == openAccess[0].GetName() && t.GetAdmin():
-		case clashes:
-			clashing = append(clashing, t.GetName())
-		case !slices.Contains(copied, t.GetName()):
-			next, copied = append(next, t), append(copied, t.GetName())
-		}
-	}
-	if len(next) > maxTokens {
-		return kverr.Newf(kverr.Conflict, "with those of the source, there would be %d tokens, and %d are possible: revoke some", len(next), maxTokens)
-	}
-	slices.SortFunc(next, func(a, b *kringv1.Token) int { return cmp.Compare(a.GetName(), b.GetName()) })
-	slices.Sort(copied)
-	note := s.nextStandbyNote()
-	note.Tokens, note.ClashingTokens, note.HasTokens = copied, clashing, true
-	if !slices.EqualFunc(before, next, func(a, b *kringv1.Token) bool { return proto.Equal(a, b) }) {
-		s.Access = &kringv1.AccessList{Version: index, Tokens: next}
-		s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: "the standby has taken over a change of its source's tokens"})
-	}
-	return nil
-}
-
-// ownToken makes a name that an operator has changed the standby's own.
-func (s *State) ownToken(name string) {
-	if i := slices.Index(s.Standby.GetTokens(), name); i >= 0 {
-		note := s.nextStandbyNote()
-		note.Tokens = slices.Delete(note.Tokens, i, i+1)
 	}
 }

@@ -28,6 +28,9 @@ func (s *State) raiseLevel(index uint64, c *kringv1.RaiseLevelCommand) error {
 	next := *s.Table
 	next.Version, next.Settings.Level = index, c.GetLevel()
 	s.Table = &next
+	if s.keepsRecord() {
+		s.markCopiedTokens(index)
+	}
 	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_SETTINGS, Text: fmt.Sprintf(
 		"the cluster level is now %d; members that do not support it are refused", c.GetLevel())})
 	return nil

@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/access"
 )
@@ -21,6 +22,9 @@ func (e *Evidence) newestAccess() *kringv1.KnownAccess {
 
 // AccessCommands returns the commands that turn the list from into the list to. Those that take rights away come first.
 func AccessCommands(from, to *kringv1.AccessList) (commands []*kringv1.CoordinatorCommand) {
+	if role.OfStandby(to) {
+		return []*kringv1.CoordinatorCommand{{Command: &kringv1.CoordinatorCommand_SetToken{SetToken: &kringv1.SetTokenCommand{List: to}}}}
+	}
 	had, has := map[string]*kringv1.Token{}, map[string]*kringv1.Token{}
 	for _, t := range to.GetTokens() {
 		has[t.GetName()] = t

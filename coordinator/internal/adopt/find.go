@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -44,8 +45,10 @@ func (e *Evidence) Find() *Finding {
 	f.Table = &ring.Table{Version: newest.Version, Settings: e.settings(newest, f), Members: e.members(newest, f.Overrides)}
 	f.Version = newest.Version
 	for _, r := range e.records {
-		if e.own(r) {
+		if s := &f.Table.Settings; e.own(r) {
 			f.Version = max(f.Version, r.version, r.above)
+			// A node that has restarted has no partition map, but its disk has these settings. They only move forward.
+			s.Fence, s.Level = role.Newer(r.settings.Fence, s.Fence), max(s.Level, r.settings.Level)
 		}
 	}
 	e.partitions(newest, f)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -207,4 +208,35 @@ func TestNoZoneIsFoundInANewerTable(t *testing.T) {
 	f := e.Find()
 	require.Equal(t, map[ring.NodeID]state.Override{"n1": {NoZone: true, RegisteredWeight: ring.DefaultWeight, RegisteredZone: "a"}}, f.Overrides)
 	require.Empty(t, f.Table.Member("n1").Zone)
+}
+
+// TestRoleComesFromTheDisksOfTheNodes: nodes that have restarted have no partition map.
+func TestRoleComesFromTheDisksOfTheNodes(t *testing.T) {
+	standby, readOnly := ring.Fence{Number: 8, Mode: ring.FenceStandby}, ring.Fence{Number: 9, Mode: ring.FenceReadOnly}
+	for _, c := range []struct{ backup, onDisk, want ring.Fence }{
+		{ring.Fence{}, readOnly, readOnly},
+		{ring.Fence{}, standby, standby},
+		{standby, ring.Fence{Number: 9, Promoted: true}, ring.Fence{Number: 9, Promoted: true}},
+		{standby, ring.Fence{Number: 7, Promoted: true}, ring.Fence{Number: 7, Promoted: true}},
+		{readOnly, ring.Fence{}, readOnly},
+	} {
+		e := allAnswer()
+		e.Base.Settings.Fence = c.backup
+		e.records["n2"].settings.Fence, e.records["n2"].settings.Level = c.onDisk, ring.FenceLevel
+		found := e.Find().Table.Settings
+		require.Equal(t, c.want, found.Fence)
+		require.EqualValues(t, ring.FenceLevel, found.Level)
+	}
+}
+
+func TestTokensOfAStandbyKeepTheirOrigin(t *testing.T) {
+	known := &kringv1.AccessList{Tokens: []*kringv1.Token{{Name: "shop", Copied: true}}, Revoked: []*kringv1.Token{{Name: "old"}}, SourceUnixMillis: 5}
+	s := state.New()
+	s.Table.Settings.Level = ring.NewestLevel
+	for _, cmd := range AccessCommands(nil, known) {
+		r, _ := s.Apply(7, cmd)
+		require.NoError(t, r.Err)
+	}
+	known.Version = 7
+	require.True(t, proto.Equal(known, s.Access), s.Access)
 }
