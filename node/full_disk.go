@@ -18,6 +18,9 @@ import (
 // transientPrefixes have the keys with which gateways serve Redis's SCAN and messages. They hold no data, and expire soon.
 var transientPrefixes = [][]byte{[]byte(ownkeys.Cursors), []byte(ownkeys.Messages)}
 
+// maxRecordBytes is more than the record of a standby with the most partitions takes.
+const maxRecordBytes = 128 << 10
+
 func (n *Node) disk() diskReader { return diskReader{n.cfg.Store, &n.fullPeers} }
 
 // fullest returns the in-sync copy of a partition whose disk is fullest.
@@ -52,7 +55,14 @@ func (d diskReader) lacksRoom(r *request, req *kringv1.Request) ring.NodeID {
 // is exact enough for that.
 func (d diskReader) Refuses(p ring.PartitionID, writes []entry.Entry) ring.NodeID {
 	node, most := d.fullest(p)
-	if most == pressureNone || most < pressureExhausted && d.addsNothing(p, writes) || d.frees(p, writes) {
+	if most == pressureNone {
+		return ""
+	}
+	// The record of a standby is small, and comes with every delete.
+	writes = slices.DeleteFunc(slices.Clone(writes), func(w entry.Entry) bool {
+		return bytes.HasPrefix(w.Key, []byte(ownkeys.Standby)) && len(w.Value) <= maxRecordBytes
+	})
+	if most < pressureExhausted && d.addsNothing(p, writes) || d.frees(p, writes) {
 		return ""
 	}
 	return node

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -31,7 +32,7 @@ func (n *Node) GetRecords(_ context.Context, req *kringv1.GetRecordsRequest) (*k
 	t := n.table.Load()
 	settings := n.cfg.Store.Settings()
 	if t != nil && t.Formed() {
-		resp.TableVersion, settings = t.Version, t.Settings
+		resp.TableVersion, settings = t.Version, withNewerFence(t.Settings, settings)
 		if req.GetWithTable() {
 			resp.Table = ringpb.FromTable(t)
 		}
@@ -74,10 +75,24 @@ func (n *Node) member() *ring.Member {
 // keepSettings stores the newest settings on disk. If that fails, this node still serves, and tries again with the next
 // partition map.
 func (n *Node) keepSettings(t *ring.Table) {
-	if !t.Formed() || t.Settings == n.cfg.Store.Settings() {
+	kept := n.cfg.Store.Settings()
+	next := withNewerFence(t.Settings, kept)
+	if t.Formed() && next.Fence != t.Settings.Fence {
+		n.log.Error("the coordinators have an older role of the cluster than this node, which keeps its own: if their directories were set "+
+			"back, stop them all, and run 'kring coordinator rebuild'", "fence", t.Settings.Fence.Number, "own", kept.Fence.Number)
+	}
+	if !t.Formed() || next == kept {
 		return
 	}
-	if err := n.cfg.Store.SetSettings(t.Settings); err != nil {
+	if err := n.cfg.Store.SetSettings(next); err != nil {
 		n.log.Warn("could not keep the cluster's settings on the disk", "error", err)
 	}
+}
+
+// withNewerFence returns the settings of a partition map, without a step back behind the fence on the disk.
+func withNewerFence(mapped, kept ring.Settings) ring.Settings {
+	if mapped.Fence = role.Newer(kept.Fence, mapped.Fence); mapped.Fence != (ring.Fence{}) {
+		mapped.Level = max(mapped.Level, kept.Level)
+	}
+	return mapped
 }

@@ -27,6 +27,7 @@ type request struct {
 	size     int              // of the encoded response, once it is answered
 	mutation *mutation        // nil for a read
 	pass     *fence.Pass      // of an admitted write
+	fenced   error            // the answer to a write unless it is a repeat; nil: the fence admits it
 
 	withoutValue bool // a read that returns only the length of the value
 
@@ -82,13 +83,16 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	if err := n.checkLevel(r, req); err != nil {
 		return err
 	}
-	if isMutation(req.Op) && (req.Op != kringv1.Op_OP_TRANSACT || writes(req)) {
+	if isMutation(req.Op) && (req.Op != kringv1.Op_OP_TRANSACT || writes(req)) && !fence.Exempt(req) {
 		var refusal *kverr.Error
 		if r.pass, refusal = n.fence.Enter(req.Fence); refusal != nil {
-			return refusal
+			if refusal.Code != kverr.ReadOnly || !fence.MayRepeat(req) {
+				return refusal
+			}
+			r.fenced = refusal
 		}
 	}
-	if full := n.disk().lacksRoom(r, req); full != "" {
+	if full := n.disk().lacksRoom(r, req); full != "" && r.fenced == nil {
 		return kverr.Newf(kverr.DiskFull, "the disk of node %s is nearly full: nothing more is stored until there is space; deleting works", full)
 	}
 	if err := n.overload.check(s, req, at, onStream); err != nil {
@@ -225,6 +229,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		Entry:     e,
 		Condition: wire.ToCondition(req.Condition),
 		Deadline:  deadline(req, at),
+		Refusal:   r.fenced,
 
 		KnownCommitted: req.KnownCommitted,
 		Increment:      req.Op == kringv1.Op_OP_INCREMENT,

@@ -40,6 +40,8 @@ type Propose struct {
 	Condition *Condition // nil: none
 	Deadline  Time
 	Ahead     *Ahead // nil: the caller has read nothing
+	// Refusal is the error of the answer unless the request repeats one that is logged. Nothing is logged then. nil: none.
+	Refusal error
 	// KnownCommitted is the partition's commit point that the client knew before its first attempt.
 	KnownCommitted uint64
 	// Increment sets the value to the key's current number plus Delta. An absent key counts as 0. Entry must be an

@@ -59,6 +59,10 @@ func (c *Core) evaluate(p *partition, ev *Propose) {
 		return
 	}
 	done, err := c.replay(p, ev)
+	if !done && err == nil && ev.Refusal != nil {
+		c.answerWithoutLogging(p, 0, ev.Deadline, Answer{Token: ev.Token, Verdict: Failed, Err: ev.Refusal})
+		return
+	}
 	if !done && err == nil && len(ev.Others) > 0 {
 		p.host.begin(ev)
 		return

@@ -2,12 +2,16 @@
 package fence
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/node/internal/wire"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -19,6 +23,7 @@ type Gate struct {
 
 	mu      sync.Mutex
 	earlier []*Pass // that may still have writes
+	ahead   bool    // the node obeys a later fence than its partition map has
 }
 
 // Pass counts the unanswered writes that one fence has admitted.
@@ -36,10 +41,15 @@ func (p *Pass) Leave() {
 
 var errUnknown = kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node does not know yet whether the cluster is read-only")
 
-// Set adopts the fence of a new partition map.
-func (g *Gate) Set(f ring.Fence) {
+var errAhead = kverr.New(kverr.Conflict, "this node knows a later role of the cluster than the coordinators, whose directories were probably "+
+	"set back: stop them all, and run 'kring coordinator rebuild' or 'kring coordinator restore'")
+
+// Set adopts the fence of a new partition map, unless the one on the node's disk is later.
+func (g *Gate) Set(mapped, kept ring.Fence) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	f := role.Newer(kept, mapped)
+	g.ahead = f != mapped
 	old := g.current.Load()
 	if old != nil && old.fence == f {
 		return
@@ -71,6 +81,17 @@ func (g *Gate) Tell() uint64 {
 	return 0
 }
 
+// Exempt reports whether a request passes every fence. A gateway stores where a SCAN continues, so that other gateways can continue it.
+// Such keys hold no data.
+func Exempt(req *kringv1.Request) bool {
+	return req.Fence == 0 && (req.Op == kringv1.Op_OP_PUT || req.Op == kringv1.Op_OP_DELETE) && bytes.HasPrefix(req.Key, []byte(ownkeys.Cursors))
+}
+
+// MayRepeat reports whether an earlier request may have applied this write. A closed fence then must not deny it unseen.
+func MayRepeat(req *kringv1.Request) bool {
+	return req.Fence == 0 && (req.Attempt > 1 || len(req.IdempotencyKey) > 0)
+}
+
 // Enter admits a write, or returns why the node refuses it. number is Request.fence. The caller calls Leave after the answer.
 func (g *Gate) Enter(number uint64) (*Pass, *kverr.Error) {
 	for {
@@ -95,6 +116,7 @@ func (g *Gate) Enter(number uint64) (*Pass, *kverr.Error) {
 
 // await returns the fence once it has at least this number. If it is closed, all writes of earlier fences are then answered.
 func (g *Gate) await(ctx context.Context, number uint64) (f ring.Fence, err error) {
+	var ahead bool
 	err = poll(ctx, "it does not know the fence yet, or earlier writes are still in flight", func() bool {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -102,8 +124,11 @@ func (g *Gate) await(ctx context.Context, number uint64) (f ring.Fence, err erro
 		if p == nil {
 			return false
 		}
-		f, g.earlier = p.fence, slices.DeleteFunc(g.earlier, ended)
-		return f.Number >= number && (!f.Closed() || len(g.earlier) == 0)
+		f, ahead, g.earlier = p.fence, g.ahead, slices.DeleteFunc(g.earlier, ended)
+		return !ahead && f.Number >= number && (!f.Closed() || len(g.earlier) == 0)
 	})
+	if ahead {
+		return f, errAhead
+	}
 	return f, err
 }

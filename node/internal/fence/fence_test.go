@@ -33,21 +33,21 @@ func TestWhoMayWrite(t *testing.T) {
 		ring.FencePromoting: {refused, refused, 0, later},
 	} {
 		g := new(Gate)
-		g.Set(ring.Fence{Number: 5, Mode: mode})
+		g.Set(ring.Fence{Number: 5, Mode: mode}, ring.Fence{})
 		require.Equal(t, want, [4]kverr.Code{refusal(g, 0), refusal(g, 4), refusal(g, 5), refusal(g, 6)}, "mode %d", mode)
 	}
 }
 
 func TestPeersTellOfAFenceThatTheMapLacks(t *testing.T) {
 	var knows, cutOff, third Gate
-	knows.Set(ring.Fence{Number: 5, Mode: ring.FenceReadOnly})
-	cutOff.Set(ring.Fence{})
-	third.Set(ring.Fence{})
+	knows.Set(ring.Fence{Number: 5, Mode: ring.FenceReadOnly}, ring.Fence{})
+	cutOff.Set(ring.Fence{}, ring.Fence{})
+	third.Set(ring.Fence{}, ring.Fence{})
 	cutOff.Hear(knows.Tell())
 	third.Hear(cutOff.Tell())
 	third.Hear(0)
 	require.Equal(t, kverr.Unavailable, refusal(&third, 0))
-	third.Set(ring.Fence{Number: 6})
+	third.Set(ring.Fence{Number: 6}, ring.Fence{})
 	require.Zero(t, refusal(&third, 0))
 	require.Zero(t, third.Tell(), "an open fence delays no write of a peer")
 }
@@ -64,12 +64,12 @@ func TestAwaitFenceWaitsForEveryEarlierWrite(t *testing.T) {
 			resp, err := s.AwaitFence(t.Context(), &kringv1.AwaitFenceRequest{Number: 5})
 			return err == nil && len(resp.GetPartitions()) == 1
 		}
-		s.Set(ring.Fence{})
+		s.Set(ring.Fence{}, ring.Fence{})
 		write, refused := s.Enter(0)
 		require.Nil(t, refused)
 		require.False(t, proven(), "the node does not know the fence")
-		s.Set(ring.Fence{Number: 4, Mode: ring.FenceClosing})
-		s.Set(ring.Fence{Number: 5, Mode: ring.FenceClosing})
+		s.Set(ring.Fence{Number: 4, Mode: ring.FenceClosing}, ring.Fence{})
+		s.Set(ring.Fence{Number: 5, Mode: ring.FenceClosing}, ring.Fence{})
 		require.False(t, proven(), "a write is in flight")
 		write.Leave()
 		require.True(t, proven())
@@ -79,5 +79,18 @@ func TestAwaitFenceWaitsForEveryEarlierWrite(t *testing.T) {
 		require.False(t, proven(), "a transaction lacks its other partitions")
 		at.Unsettled, at.Epoch = false, 3
 		require.False(t, proven(), "the end of the log is that of another epoch")
+	})
+}
+
+func TestFenceOnTheDiskOutvotesAnOlderMap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := new(Gate)
+		g.Set(ring.Fence{Number: 3}, ring.Fence{Number: 5, Mode: ring.FenceReadOnly})
+		require.Equal(t, kverr.ReadOnly, refusal(g, 0))
+		g.Set(ring.Fence{Number: 9, Mode: ring.FenceStandby}, ring.Fence{Number: 5, Promoted: true})
+		require.Zero(t, refusal(g, 0))
+		require.NotZero(t, refusal(g, 9), "no applier writes after a promotion")
+		_, err := g.await(t.Context(), 3)
+		require.ErrorIs(t, err, errAhead)
 	})
 }

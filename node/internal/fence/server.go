@@ -40,7 +40,7 @@ func (s *Server) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest)
 	for _, log := range s.Logs() {
 		ends[log.Partition] = log
 	}
-	resp := new(kringv1.AwaitFenceResponse)
+	resp := &kringv1.AwaitFenceResponse{Number: f.Number}
 	err = poll(ctx, "earlier writes are still in its logs", func() bool {
 		resp.Partitions = nil
 		for _, p := range s.Leased() {

@@ -99,6 +99,9 @@ func FromStates(states []entry.State) []*kringv1.Response_State {
 // copy gives Corrupt.
 func FillError(resp *kringv1.Response, err error) {
 	resp.Code, resp.Message = kverr.Internal, err.Error()
+	if refusal := (*kverr.Error)(nil); errors.As(err, &refusal) && refusal.Code == kverr.ReadOnly {
+		resp.Code, resp.Message = refusal.Code, refusal.Message
+	}
 	if errors.Is(err, replica.ErrReadTooLarge) {
 		resp.Code = kverr.ValueTooLarge
 	}
