@@ -85,7 +85,7 @@ func (b Backups) Positions(ctx context.Context, req *kringv1.BackupPositionsRequ
 		// With distant nodes, a limit below some round trips would only stall the writes and fail.
 		limit = min(max(2*limit, firstHold, 3*time.Since(began)), longestHold)
 		began = time.Now()
-		resp, failure = b.cut(ctx, t, limit, req.GetStream())
+		resp, failure = b.cutWithRole(ctx, t, func() (*kringv1.BackupPositions, *kverr.Error) { return b.cut(ctx, t, limit, req.GetStream()) })
 		if failure != nil && req.GetStream() {
 			held := min(time.Since(began), pauseBefore(limit))
 			rest := restOfHold * held
@@ -151,9 +151,6 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 		}
 	}
 	all.UnixMillis = momentOf(own, times)
-	if f := t.Settings.Fence; f.Mode == ring.FenceReadOnly {
-		all.ReadOnlyFence = f.Number
-	}
 	return all, failure
 }
 

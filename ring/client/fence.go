@@ -7,6 +7,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -58,7 +60,54 @@ func (b Backups) AwaitFence(ctx context.Context, req *kringv1.AwaitFenceRequest)
 		resp, failure = b.askNodesForFence(ctx, t, req)
 		return failure
 	})
-	return resp, err
+	if err != nil || !req.GetWithRecord() {
+		return resp, err
+	}
+	for item, err := range b.client.Scan(ctx, Range{Prefix: []byte(ownkeys.Standby), Values: true}) {
+		if err != nil {
+			return nil, err
+		}
+		resp.Record = append(resp.Record, &kringv1.BackupRecord{Key: item.Key, Value: item.Value})
+	}
+	return resp, nil
+}
+
+// cutWithRole is cut, and says what the fence means for that cut.
+func (b Backups) cutWithRole(
+	ctx context.Context, t *ring.Table, cut func() (*kringv1.BackupPositions, *kverr.Error),
+) (*kringv1.BackupPositions, *kverr.Error) {
+	f := t.Settings.Fence
+	if f.Standby() {
+		return b.cutOfStandby(ctx, cut)
+	}
+	at, failure := cut()
+	if failure != nil || f.Mode != ring.FenceReadOnly {
+		return at, failure
+	}
+	// The partition map of this gateway may be old. If the nodes still obey its fence after the cut, they did so during the cut.
+	if obeyed, err := b.askNodesForFence(ctx, t, &kringv1.AwaitFenceRequest{Number: f.Number}); err == nil && obeyed.GetNumber() <= f.Number {
+		at.ReadOnlyFence = f.Number
+	}
+	return at, nil
+}
+
+// cutOfStandby takes a cut between two looks at the progress. The applier reports before and after it writes. So if both looks show the
+// same cut of the source, the keys had its state in between.
+func (b Backups) cutOfStandby(ctx context.Context, cut func() (*kringv1.BackupPositions, *kverr.Error)) (*kringv1.BackupPositions, *kverr.Error) {
+	before, err := b.NoteStandby(ctx, new(kringv1.NoteStandbyRequest))
+	if err != nil {
+		return nil, kverr.As(err)
+	}
+	at, failure := cut()
+	if failure != nil {
+		return nil, failure
+	}
+	after, err := b.NoteStandby(ctx, new(kringv1.NoteStandbyRequest))
+	if err != nil {
+		return nil, kverr.As(err)
+	}
+	at.Standby = role.CutBetween(before, after)
+	return at, nil
 }
 
 func (b Backups) askNodesForFence(ctx context.Context, t *ring.Table, req *kringv1.AwaitFenceRequest) (*kringv1.AwaitFenceResponse, *kverr.Error) {
@@ -81,6 +130,7 @@ func (b Backups) askNodesForFence(ctx context.Context, t *ring.Table, req *kring
 			} else { // the map does not say whether a draining node is down
 				ofDraining = cmp.Or(ofDraining, err)
 			}
+			resp.Number = max(resp.Number, answer.GetNumber())
 			for _, p := range answer.GetPartitions() {
 				if known := t.Partition(ring.PartitionID(p.GetPartition())); known != nil && p.GetEpoch() >= uint64(known.Epoch) {
 					proven[known.ID] = true

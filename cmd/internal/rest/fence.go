@@ -34,6 +34,13 @@ func (b *Backups) AwaitFence(ctx context.Context, number uint64) (down []string,
 	return resp.GetDown(), err
 }
 
+// ReadRecord is AwaitFence, and then returns the keys that hold the record of a standby.
+func (b *Backups) ReadRecord(ctx context.Context, number uint64) ([]*kringv1.BackupRecord, error) {
+	resp := new(kringv1.AwaitFenceResponse)
+	err := b.post(ctx, api.RestoreBarrierPath, &kringv1.AwaitFenceRequest{Number: number, WithRecord: true}, resp)
+	return resp.GetRecord(), err
+}
+
 // ApplyChanges writes and deletes stored keys in a standby. It makes only one attempt: a gateway that hangs could apply the changes
 // after later ones. So after an error, the caller must change the fence before it writes again.
 func (b *Backups) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error {
