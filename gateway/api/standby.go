@@ -2,7 +2,7 @@ package api
 
 import "time"
 
-// Paths that kring readonly and the follower of a standby send POST requests to. The bodies are messages of fence.proto and
+// Paths that kring readonly and the applier of a standby send POST requests to. The bodies are messages of fence.proto and
 // backup.proto.
 const (
 	RestoreFencePath    = "/v1/restore/fence"
@@ -16,7 +16,7 @@ type Standby struct {
 	Source         string    `json:"source,omitempty"` // ID of that cluster
 	Target         string    `json:"target,omitempty"`
 	Moment         time.Time `json:"moment,omitzero"`            // of the source's newest state that the standby has; zero: it has none yet
-	Reported       time.Time `json:"reported"`                   // a running follower reports every few seconds
+	Reported       time.Time `json:"reported"`                   // a running applier reports every few seconds
 	Loaded         *float64  `json:"loaded,omitempty"`           // 0 to 1; nil: no backup is being loaded
-	SourceReadOnly bool      `json:"source_read_only,omitempty"` // at Moment
+	SourceReadOnly bool      `json:"source_read_only,omitempty"` // proven by a recent Moment
 }

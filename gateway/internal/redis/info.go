@@ -33,7 +33,7 @@ var sections = []section{
 	{name: "Memory", lines: (*conn).memoryInfo},
 	{name: "Persistence", lines: fixedLines("loading:0")},
 	{name: "Stats", lines: (*conn).statsInfo},
-	{name: "Replication", lines: fixedLines("role:master", "connected_slaves:0")},
+	{name: "Replication", lines: (*conn).replicationInfo},
 	{name: "CPU", lines: (*conn).cpuInfo},
 	{name: "Commandstats", lines: func(c *conn, _ *call) []string { return c.stats.commandLines() }, extra: true},
 	{name: "Cluster", lines: fixedLines("cluster_enabled:0")},
@@ -70,6 +70,17 @@ func (c *conn) serverInfo(*call) []string {
 		field("kring_version", c.Version), field("kring_gateway", c.ID), field("uptime_in_seconds", uptime), field("uptime_in_days", uptime/(24*3600)),
 	}
 }
+
+// replicationInfo has the role by which balancers find the server that takes writes. A server that answers READONLY is a replica in Redis.
+func (c *conn) replicationInfo(*call) []string {
+	if !c.takesWrites() {
+		return []string{"role:slave", "slave_read_only:1", "connected_slaves:0"}
+	}
+	return []string{"role:master", "connected_slaves:0"}
+}
+
+// takesWrites is false also while the gateway has no partition map, because that may show a standby.
+func (c *conn) takesWrites() bool { return c.Client.Table() != nil && !c.Client.Fence().Closed() }
 
 func (c *conn) clientsInfo(*call) []string {
 	return []string{

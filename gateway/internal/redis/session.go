@@ -72,10 +72,14 @@ func (c *conn) hello(call *call) resp.Value {
 	}
 	c.protocol = int(protocol)
 	c.subscriber.Update(c.caller, c.protocol)
+	role := "replica"
+	if c.takesWrites() {
+		role = "master"
+	}
 	return resp.Map(
 		resp.Bulk("server"), resp.Bulk("redis"), resp.Bulk("version"), resp.Bulk(script.RedisVersion),
 		resp.Bulk("proto"), resp.Int(protocol), resp.Bulk("id"), resp.Int(c.id), resp.Bulk("mode"), resp.Bulk("standalone"),
-		resp.Bulk("role"), resp.Bulk("master"), resp.Bulk("modules"), resp.Array(),
+		resp.Bulk("role"), resp.Bulk(role), resp.Bulk("modules"), resp.Array(),
 	)
 }
 

@@ -7,9 +7,10 @@ import (
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
-// healthView is the answer of /livez and /readyz.
+// healthView is the answer of /livez, /readyz and /writablez.
 type healthView struct {
 	Status       string       `json:"status"`
 	TableVersion uint64       `json:"table_version,omitempty"`
@@ -26,6 +27,14 @@ func (srv *Server) getReady(x *exchange.Exchange, _ *http.Request) error {
 		return err
 	}
 	return x.SendJSON(healthView{Status: "ready", TableVersion: srv.core.Client.Table().Version, Detours: view.Detours(srv.core.Client.Detours())})
+}
+
+// getWritable is getReady for a balancer in front of a source and its standby. It refuses unless the cluster takes writes.
+func (srv *Server) getWritable(x *exchange.Exchange, r *http.Request) error {
+	if f := srv.core.Client.Fence(); f.Closed() {
+		return kverr.New(kverr.ReadOnly, f.Reason())
+	}
+	return srv.getReady(x, r)
 }
 
 // indexView is the answer of / in JSON.
@@ -89,6 +98,7 @@ func (srv *Server) getIndex(x *exchange.Exchange, r *http.Request) error {
 			"PUT, DELETE /v1/tokens/{name}",
 			"GET, HEAD /livez",
 			"GET, HEAD /readyz",
+			"GET, HEAD /writablez",
 			"GET, HEAD /metrics",
 			"GET, HEAD /openapi.json",
 		},
