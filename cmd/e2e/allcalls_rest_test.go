@@ -240,6 +240,7 @@ func (r *round) restCluster() {
 	r.equal(r.Topology().Partitions, len(ring.Partitions))
 	r.call(200, "GET", "/livez", "")
 	r.call(200, "GET", "/readyz", "")
+	r.call(200, "GET", "/writablez", "")
 	r.contains(r.call(200, "GET", "/metrics", "").body, "kring_gateway_")
 	r.contains(r.call(200, "GET", "/", "").body, api.KeysPath)
 	r.contains(r.call(200, "GET", "/dashboard/keys.js", "").body, "function")

@@ -28,7 +28,8 @@ const (
 func needOf(method, path string) need {
 	reads := method == http.MethodGet || method == http.MethodHead || method == http.MethodOptions
 	switch {
-	case path == "/livez", path == "/readyz", reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboard.Path)):
+	case path == "/livez", path == "/readyz", path == "/writablez",
+		reads && (path == "/" || path == openAPIPath || strings.HasPrefix(path, dashboard.Path)):
 		return needsNothing
 	case path == api.KeysPath, path == api.BatchPath, path == api.WatchKeysPath, path == api.ElementsPath, path == api.UsagePath, admin.JudgedByBody(path),
 		namesKey(path):

@@ -35,6 +35,7 @@ func (srv *Server) addRoutes(routes exchange.Routes) {
 	routes.Add(api.BatchPath, srv.postBatch, http.MethodPost)
 	routes.Get("/livez", srv.getLive)
 	routes.Get("/readyz", srv.getReady)
+	routes.Get("/writablez", srv.getWritable)
 	metrics := promhttp.HandlerFor(srv.core.Registry, promhttp.HandlerOpts{
 		Registry: srv.core.Registry, MaxRequestsInFlight: 4, Timeout: 10 * time.Second,
 	})

@@ -47,7 +47,7 @@ func (a *Admin) backupRoutes(routes exchange.Routes) {
 }
 
 // JudgedByBody reports whether path is that of a backup call whose handler checks the rights. Every backup asks for the
-// tokens, so a refusal of that call does not belong in the audit log. Nor do the calls that a standby's follower makes every second.
+// tokens, so a refusal of that call does not belong in the audit log. Nor do the calls that a standby's applier makes every second.
 func JudgedByBody(path string) bool {
 	switch path {
 	case api.BackupPositionsPath, api.BackupPagePath, api.BackupLogsPath, api.BackupNotesPath, api.BackupTokensPath, api.RestoreKeysPath,
