@@ -33,10 +33,11 @@ type Info struct {
 	State     string    `json:"state"`
 	Kind      string    `json:"kind,omitempty"` // full or incremental
 	Cluster   string    `json:"cluster,omitempty"`
-	NewBytes  int64     `json:"new_bytes"`         // that it has added to the target
-	Bytes     int64     `json:"bytes"`             // of all files that it needs
-	Keys      *int64    `json:"keys,omitempty"`    // counted by Verify, for the newest complete backup
-	Problem   string    `json:"problem,omitempty"` // why it is damaged or unreadable
+	NewBytes  int64     `json:"new_bytes"`              // that it has added to the target
+	Bytes     int64     `json:"bytes"`                  // of all files that it needs
+	Keys      *int64    `json:"keys,omitempty"`         // counted by Verify, for the newest complete backup
+	Source    time.Time `json:"source_moment,omitzero"` // the cluster was a standby, and had its source's keys of this moment
+	Problem   string    `json:"problem,omitempty"`      // why it is damaged or unreadable
 	Encrypted bool      `json:"encrypted,omitempty"`
 	Tokens    bool      `json:"tokens,omitempty"`   // it has the cluster's tokens
 	Misdated  bool      `json:"misdated,omitempty"` // its moment is in the future, or after that of a later backup
@@ -50,6 +51,7 @@ func (m *manifest) info() Info {
 		Moment: m.Moment, State: Complete, Kind: "full", Cluster: m.Cluster, NewBytes: m.NewBytes, Bytes: m.bytes(),
 		Encrypted: m.encrypted(), Tokens: m.HasTokens, m: m,
 	}
+	i.Source = stateOf(time.Time{}, m.Source)
 	if m.Increments > 0 {
 		i.Kind = "incremental"
 	}

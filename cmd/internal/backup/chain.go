@@ -85,30 +85,35 @@ func (c *catalog) segments(ctx context.Context, ch chain) iter.Seq2[segmentName,
 			return
 		}
 		for _, s := range ch.path {
-			names, err := c.listFolder(ctx, s)
-			if err != nil {
-				yield(segmentName{}, err)
-				return
-			}
-			next := 1
-			missing := func() error { return damaged(folderPath(s.folder), "segment %d is missing", next) }
-			for _, n := range names {
-				if n.number != next && !yield(segmentName{}, missing()) {
-					return
-				}
-				if listed(c.sizes, n.damageMarker()) && !yield(segmentName{}, damaged(n.String(), "an earlier check has marked it")) {
-					return
-				}
-				if !yield(n, nil) {
-					return
-				}
-				next = n.number + 1
-			}
-			if next <= s.count && !yield(segmentName{}, missing()) {
+			if !c.yieldSegments(ctx, s, 0, yield) {
 				return
 			}
 		}
 	}
+}
+
+// yieldSegments is segments for one stretch, without its first ones. It returns false if the caller must end.
+func (c *catalog) yieldSegments(ctx context.Context, s stretch, skip int, yield func(segmentName, error) bool) bool {
+	names, err := c.listFolderAfter(ctx, s, skip)
+	if err != nil {
+		yield(segmentName{}, err)
+		return false
+	}
+	next := skip + 1
+	missing := func() error { return damaged(folderPath(s.folder), "segment %d is missing", next) }
+	for _, n := range names {
+		if n.number != next && !yield(segmentName{}, missing()) {
+			return false
+		}
+		if listed(c.sizes, n.damageMarker()) && !yield(segmentName{}, damaged(n.String(), "an earlier check has marked it")) {
+			return false
+		}
+		if !yield(n, nil) {
+			return false
+		}
+		next = n.number + 1
+	}
+	return next > s.count || yield(segmentName{}, missing())
 }
 
 // span is a time in which the keys had the state of one cut, as far as the continuous backup has seen.

@@ -70,6 +70,7 @@ type continuous struct {
 	claim        *claim
 	sayUnwatched func()
 	mustWrite    atomic.Bool // the next cut needs a segment
+	relays       atomic.Bool // the cluster is a standby, so an unchanged state is no current one
 	tokens       tokenWatch
 
 	cuts            cutter
@@ -90,6 +91,7 @@ func Continuous(ctx context.Context, c ContinuousCluster, t target.Target, o Con
 	defer cancel()
 	s, err := openContinuous(saving, c, t, o)
 	if err == nil {
+		s.grace = standbyGrace
 		err = s.run(ctx)
 	}
 	if ctx.Err() == nil {
@@ -138,7 +140,7 @@ func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, 
 	if s.claim, err = newClaim(ctx, t, continuousClaims, backups.sizes); err != nil {
 		return nil, err
 	}
-	s.cuts.cluster, s.out.target, s.out.claim = c, t, s.claim
+	s.cuts.cluster, s.cuts.say, s.out.target, s.out.claim = c, o.Say, t, s.claim
 	// The earlier continuous backup may have begun a folder before the claim.
 	if backups, err = readCatalog(ctx, t, o.Common, timeOf(at.GetUnixMillis())); err != nil {
 		return nil, err

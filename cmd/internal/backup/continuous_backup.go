@@ -82,11 +82,13 @@ func (b *cutBackup) Positions(ctx context.Context, exact bool) (at *kringv1.Back
 	b.folder = newFolderID()
 	if !s.begun() { // the cuts after this one wait until the backup is complete
 		s.cuts.setEarly(true)
-		err = s.cuts.restart(func() error {
-			at, err = s.cluster.Positions(ctx, true)
-			return err
-		})
-		return at, err
+		return untilWhole(ctx, func() (*kringv1.BackupPositions, error) {
+			err := s.cuts.restart(func() (err error) {
+				at, err = whole(s.cluster.Positions(ctx, true))
+				return err
+			})
+			return at, err
+		}, s.cuts.sayOverdue)
 	}
 	if at, err = s.stepInto(ctx, true, b.folder); err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ const (
 // cutter takes cuts, and keeps them until their logs are read.
 type cutter struct {
 	cluster ContinuousCluster
+	say     func(string)
 
 	taking sync.Mutex // of a request for a cut, so that the cuts wait in order
 
@@ -29,12 +31,16 @@ type cutter struct {
 // take takes a cut. Unless force is set, its segment is omitted if it has no changes. If folder is not empty, the segments
 // after the cut go there.
 func (c *cutter) take(ctx context.Context, force bool, folder string) (*cut, error) {
+	return untilWhole(ctx, func() (*cut, error) { return c.try(ctx, force, folder) }, c.sayOverdue)
+}
+
+func (c *cutter) try(ctx context.Context, force bool, folder string) (*cut, error) {
 	c.taking.Lock()
 	defer c.taking.Unlock()
 	c.mu.Lock()
 	early := c.early
 	c.mu.Unlock()
-	at, err := c.cluster.Cut(ctx)
+	at, err := whole(c.cluster.Cut(ctx))
 	if err != nil {
 		return nil, err
 	}
@@ -45,6 +51,11 @@ func (c *cutter) take(ctx context.Context, force bool, folder string) (*cut, err
 	c.held += (time.Duration(at.GetHeldMicros())*time.Microsecond - c.held) / 16 // so one slow hold delays no cut
 	c.waiting = append(c.waiting, taken)
 	return taken, nil
+}
+
+func (c *cutter) sayOverdue() error {
+	c.say(fmt.Sprintf("warning: the continuous backup saves no moment for now: %v", errNoWholeCut))
+	return nil
 }
 
 // restart drops the waiting cuts. If first is not nil, it takes the first cut of a period, and then further cuts are due.

@@ -26,6 +26,7 @@ type unsaved struct {
 	begins  string  // the folder; empty: this is a segment
 	tokens  *[]byte // as in segmentHeader
 	fence   uint64  // as in tip
+	facts   cutFacts
 }
 
 func (u *unsaved) bytes() int { return len(u.body) + positionBytes*(len(u.changed)+1) }
@@ -41,7 +42,7 @@ type outbox struct {
 	added, written int     // of all items so far
 	reached        int64   // the newest moment whose state is in the target or in waiting
 	end            stretch // in the target
-	fence          uint64  // the highest of the segments in the target
+	fence          uint64  // of the last segment in the target
 
 	writing   sync.Mutex // of the next fields, and of changes to end
 	marker    string     // of end's folder
@@ -100,7 +101,7 @@ func (o *outbox) saved() (int64, stretch) {
 	return o.reached, o.end
 }
 
-// savedFence returns the number of the newest fence under which the target has a cut of the read-only cluster; 0: none.
+// savedFence returns the number of the fence if the last cut in the target is of a read-only cluster; 0: it is not.
 func (o *outbox) savedFence() uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -141,7 +142,7 @@ func (o *outbox) writeNext(ctx context.Context, goal int) (done bool, err error)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, u := range waiting[:b.items] {
-		o.bytes, o.fence = o.bytes-u.bytes(), max(o.fence, u.fence)
+		o.bytes, o.fence = o.bytes-u.bytes(), u.fence
 	}
 	o.waiting, o.written, o.end, o.batch = slices.Delete(o.waiting, 0, b.items), o.written+b.items, b.end, nil
 	return false, nil
@@ -172,7 +173,7 @@ func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
 		for id, p := range u.changed {
 			o.positions[id] = p
 		}
-		h := segmentHeader{Name: n.String(), Positions: u.changed, Tokens: u.tokens, ReadOnly: u.fence != 0}
+		h := segmentHeader{Name: n.String(), Positions: u.changed, Tokens: u.tokens, ReadOnly: u.fence != 0, cutFacts: u.facts}
 		if n.hasAllPositions() {
 			h.Positions = make(map[uint32]position, len(o.positions))
 			for id, p := range o.positions {

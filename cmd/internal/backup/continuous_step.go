@@ -153,8 +153,10 @@ func (s *continuous) complete(ctx context.Context, c *cut) error {
 	if tokens != t.tokens {
 		t.tokens, t.newTokens = tokens, &tokens.stored
 	}
-	news := fence != t.fence || t.newTokens != nil
-	t.fence = fence
+	facts := cutFacts{Source: c.GetStandby().GetSourceUnixMillis(), TokenState: s.tokens.state(tokens, c.GetStandby().GetTokensStale())}
+	news := fence != t.fence || t.newTokens != nil || facts != t.facts
+	t.fence, t.facts = fence, facts
+	s.relays.Store(facts.Source != 0)
 	if c.force || news || t.unfinished || len(t.changed) > 0 || timeOf(t.moment).Sub(timeOf(t.written)) >= idleSegmentEvery {
 		if err := t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), false); err != nil {
 			return err

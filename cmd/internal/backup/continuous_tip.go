@@ -17,6 +17,7 @@ type tip struct {
 	written    int64 // the moment of the last segment
 
 	fence  uint64       // of the last cut, if the cluster was read-only; 0: it was not
+	facts  cutFacts     // of the last cut in this folder
 	tokens *savedTokens // the newest ones in this folder; nil: none
 
 	// The next segment.
@@ -89,7 +90,7 @@ func (t *tip) emit(to *outbox, keys crypt.PublicKeys, moment int64, partial bool
 	}
 	u.tokens, t.newTokens = t.newTokens, nil
 	if !partial {
-		u.fence = t.fence
+		u.fence, u.facts = t.fence, t.facts
 	}
 	to.add(u)
 	t.pages, t.bytes = nil, 0
@@ -104,11 +105,11 @@ func (t *tip) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
 		return nil
 	}
 	t.written = t.moment
-	return (&tip{moment: t.moment, fence: t.fence}).emit(to, keys, t.moment, false)
+	return (&tip{moment: t.moment, fence: t.fence, facts: t.facts}).emit(to, keys, t.moment, false)
 }
 
 // emitFolder makes the segments after the tip go into a new folder.
 func (t *tip) emitFolder(to *outbox, id string) {
-	t.tokens, t.fence = nil, 0 // a reader may begin here, so the next segment repeats them
+	t.tokens, t.fence, t.facts = nil, 0, cutFacts{} // a reader may begin here, so the next segment repeats them
 	to.add(&unsaved{name: segmentName{after: t.moment, moment: t.moment}, begins: id})
 }

@@ -21,6 +21,18 @@ import (
 type tokenWatch struct {
 	asking sync.Mutex                  // so that an older answer never replaces a newer one
 	newest atomic.Pointer[savedTokens] // nil: not known
+	failed atomic.Bool                 // the last reading has
+}
+
+// state returns cutFacts.TokenState. saved is the list that the cut has. The copied tokens of a standby may be stale themselves.
+func (w *tokenWatch) state(saved *savedTokens, staleCopies bool) string {
+	switch {
+	case w.failed.Load() || staleCopies:
+		return tokensStale
+	case saved != nil:
+		return tokensCurrent
+	}
+	return ""
 }
 
 type savedTokens struct {
@@ -51,9 +63,12 @@ func (s *continuous) readTokens(ctx context.Context) error {
 	}
 	s.tokens.asking.Lock()
 	defer s.tokens.asking.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, noteTimeout)
+	limited, cancel := context.WithTimeout(ctx, noteTimeout)
 	defer cancel()
-	list, err := s.Control.Tokens(ctx)
+	list, err := s.Control.Tokens(limited)
+	if ctx.Err() == nil {
+		defer s.tokens.failed.Store(err != nil)
+	}
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,8 @@ func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
 	round, total := cmp.Or(c.options.round, roundTime), len(c.partitions)
 	for {
 		before := c.current()
-		at, err := c.cluster.Positions(ctx, before == total)
+		at, err := untilWhole(ctx, func() (*kringv1.BackupPositions, error) { return whole(c.cluster.Positions(ctx, before == total)) },
+			func() error { return errNoWholeCut })
 		if err != nil {
 			return nil, err
 		}

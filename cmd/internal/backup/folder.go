@@ -17,6 +17,7 @@ import (
 const (
 	folderSegments = 4096 // at most, so that the listing of a folder stays small
 	noFolder       = "0"
+	markerPrefix   = "stream-"
 )
 
 var (
@@ -43,6 +44,15 @@ func newFolderID() string {
 	}
 }
 
+// began returns when the folder was begun, by the clock of its writer.
+func (f folder) began() time.Time {
+	millis, err := strconv.ParseInt(f.id[:13], 10, 64)
+	if err != nil {
+		return time.Time{}
+	}
+	return timeOf(millis)
+}
+
 func folderPath(id string) string { return "stream/" + id }
 
 func (f folder) marker() string { return fmt.Sprintf("stream-%s-%s-%d", f.id, f.parent, f.after) }
@@ -61,9 +71,14 @@ func folders(sizes map[string]int64) (all []folder) {
 }
 
 // listFolder returns the segments of a stretch that the target has, in order.
-func (c *catalog) listFolder(ctx context.Context, s stretch) (names []segmentName, _ error) {
+func (c *catalog) listFolder(ctx context.Context, s stretch) ([]segmentName, error) {
+	return c.listFolderAfter(ctx, s, 0)
+}
+
+// listFolderAfter is listFolder without the first segments.
+func (c *catalog) listFolderAfter(ctx context.Context, s stretch, skip int) (names []segmentName, _ error) {
 	for range 2 { // a listing can miss a file that is being added
-		sizes, err := c.target.ListFolder(ctx, folderPath(s.folder))
+		sizes, err := c.target.ListAfter(ctx, folderPath(s.folder), "", fmt.Sprintf("%06d.", skip)) // a dot sorts after the dash of a name
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +89,7 @@ func (c *catalog) listFolder(ctx context.Context, s stretch) (names []segmentNam
 			}
 		}
 		slices.SortFunc(names, func(a, b segmentName) int { return cmp.Compare(a.number, b.number) })
-		if len(names) == 0 || names[len(names)-1].number == len(names) {
+		if len(names) == 0 || names[len(names)-1].number == skip+len(names) {
 			break
 		}
 	}

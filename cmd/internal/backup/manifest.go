@@ -19,7 +19,8 @@ const (
 	plainFormat      = 1
 	encryptedFormat  = 2
 	newestFormat     = encryptedFormat
-	manifestLayout   = "backup-20060102T150405.000Z.json"
+	manifestPrefix   = "backup-"
+	manifestLayout   = manifestPrefix + "20060102T150405.000Z.json"
 	maxManifestBytes = 1 << 30
 	maxFileBytes     = 64 << 20
 )
@@ -53,10 +54,19 @@ type manifest struct {
 	Files      []file     `json:"files"`
 	Partitions []position `json:"partitions"`
 	Starts     starts     `json:"starts,omitempty"`
-	PublicKeys []string   `json:"public_keys,omitempty"` // to which it is encrypted, sorted
-	Settings   []byte     `json:"settings,omitempty"`    // savedSettings, stored like a page
-	HasTokens  bool       `json:"has_tokens,omitempty"`  // in Settings
-	Folder     string     `json:"stream,omitempty"`      // the folder of the segments that continue it
+	PublicKeys []string   `json:"public_keys,omitempty"`   // to which it is encrypted, sorted
+	Settings   []byte     `json:"settings,omitempty"`      // savedSettings, stored like a page
+	HasTokens  bool       `json:"has_tokens,omitempty"`    // in Settings
+	Folder     string     `json:"stream,omitempty"`        // the folder of the segments that continue it
+	Source     int64      `json:"source_moment,omitempty"` // as in cutFacts
+}
+
+// stateOf returns the moment whose keys a cut has. For a standby, that is a moment of its source.
+func stateOf(cut time.Time, source int64) time.Time {
+	if source != 0 {
+		return timeOf(source)
+	}
+	return cut
 }
 
 func (m *manifest) encrypted() bool { return len(m.PublicKeys) > 0 }

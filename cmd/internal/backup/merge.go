@@ -12,12 +12,15 @@ import (
 // cursor returns records in the order of their keys, and then nil.
 type cursor func() (*record, error)
 
+// largeValue is the size from which a walk reads a value of the log again, instead of keeping it in memory.
+const largeValue = 1 << 20
+
 // walk calls visit for each key that a partition had at the moment, in order. It holds one page of each scan in memory,
 // and the last change of each key in the log.
 func (r *reader) walk(ctx context.Context, partition int, visit func(*record) error) error {
-	next := cursorOf(nil)
+	next, large := cursorOf(nil), make(map[*record]*page)
 	for _, l := range r.layers[partition] {
-		changes, err := r.changes(ctx, l.log)
+		changes, err := r.changes(ctx, l.log, large)
 		if err != nil {
 			return err
 		}
@@ -26,7 +29,18 @@ func (r *reader) walk(ctx context.Context, partition int, visit func(*record) er
 	if r.spool != nil {
 		next = withChanges(next, r.spool.changes(partition, r.prefix))
 	}
-	return next.each(visit)
+	return next.each(func(rec *record) error {
+		p := large[rec]
+		if p == nil {
+			return visit(rec)
+		}
+		return r.pages(ctx, []*page{p}).each(func(whole *record) error {
+			if !bytes.Equal(whole.Key, rec.Key) {
+				return nil
+			}
+			return visit(whole)
+		})
+	})
 }
 
 func cursorOf(sorted []*record) cursor {
@@ -76,22 +90,26 @@ func recordsOf(pages []*page, prefix []byte, read func(*page) ([]record, error))
 	}
 }
 
-// changes returns the last record of each key in pages of the log, sorted.
-func (r *reader) changes(ctx context.Context, pages []*page) ([]*record, error) {
+// changes returns the last record of each key in pages of the log, sorted. The record of a large value has only its key, and large
+// gets its page.
+func (r *reader) changes(ctx context.Context, pages []*page, large map[*record]*page) ([]*record, error) {
 	last := make(map[string]*record)
-	for next := r.pages(ctx, pages); ; {
-		rec, err := next()
+	for _, p := range pages {
+		err := r.pages(ctx, []*page{p}).each(func(rec *record) (err error) {
+			kept := &record{Key: slices.Clone(rec.Key)}
+			if len(rec.Value) >= largeValue {
+				large[kept] = p
+			} else {
+				kept, err = detach(rec) // without the copy, one record would keep its whole page in memory
+			}
+			last[string(rec.Key)] = kept
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
-		if rec == nil {
-			return slices.SortedFunc(maps.Values(last), func(a, b *record) int { return bytes.Compare(a.Key, b.Key) }), nil
-		}
-		// Without the copy, one record would keep its whole page in memory.
-		if last[string(rec.Key)], err = detach(rec); err != nil {
-			return nil, err
-		}
 	}
+	return slices.SortedFunc(maps.Values(last), func(a, b *record) int { return bytes.Compare(a.Key, b.Key) }), nil
 }
 
 // withValues replaces the unchanged keys of a scan by their records in the state before it.

@@ -84,6 +84,12 @@ func (m *memory) ListFolder(_ context.Context, folder string) (map[string]int64,
 	return m.list(folder + "/")
 }
 
+func (m *memory) ListAfter(_ context.Context, folder, prefix, after string) (map[string]int64, error) {
+	sizes, err := m.list(strings.TrimPrefix(folder+"/", "/"))
+	maps.DeleteFunc(sizes, func(name string, _ int64) bool { return !strings.HasPrefix(name, prefix) || name <= after })
+	return sizes, err
+}
+
 func (m *memory) list(prefix string) (map[string]int64, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

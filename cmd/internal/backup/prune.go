@@ -32,6 +32,7 @@ type pruner struct {
 	own    *writer                              // of the backup that this process has just completed; nil: none
 	keep   Retention                            // zero: every backup keeps its segments
 	strict bool                                 // a backup that must stay is an error
+	grace  time.Duration                        // see standbyGrace; 0: none
 
 	catalog   *catalog
 	continued map[*Info]bool // the backups whose segments keep keeps

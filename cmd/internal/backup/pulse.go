@@ -18,6 +18,8 @@ const (
 	pulseLayout   = "%s %d %d" // folder, segments, Unix milliseconds
 	maxPulseBytes = 128
 	pulseEvery    = 15 * time.Second
+	// The pulse of a read-only cluster renews a lease: see role.ReadOnlyLasts.
+	readOnlyPulseEvery = 2 * time.Second
 )
 
 // pulseLoop writes the pulse while no segments are written.
@@ -29,7 +31,11 @@ func (s *continuous) pulseLoop(ctx context.Context) error {
 		if end != last {
 			last, shown = end, saved
 		}
-		if !s.proven() || timeOf(saved).Sub(timeOf(shown)) < pulseEvery {
+		every := pulseEvery
+		if s.out.savedFence() != 0 {
+			every = readOnlyPulseEvery
+		}
+		if !s.proven() || s.relays.Load() || timeOf(saved).Sub(timeOf(shown)) < every {
 			continue
 		}
 		shown = saved

@@ -29,7 +29,7 @@ func interrupted(err error, lastGood time.Time) error {
 
 func timeOf(millis int64) time.Time { return time.UnixMilli(millis).UTC() }
 
-// replay reads the segments after a backup, in order. It holds Parallel segments in memory.
+// replay reads the segments after a backup, in order.
 type replay struct {
 	Common
 	catalog *catalog
@@ -39,7 +39,7 @@ type replay struct {
 	ends    func(n segmentName) bool                   // reports that n is the last one to read; nil: read all
 	visit   func(n segmentName, pages []logPage) error // must not keep the pages
 
-	seqs     map[uint32]uint64 // at which the next page of a partition must begin, if that is known
+	reader   segmentReader
 	lastGood time.Time
 	waiting  []segmentName
 	damaged  segmentName // at which the run has ended; zero: none
@@ -47,9 +47,10 @@ type replay struct {
 
 // run returns an interruption if a segment is missing or damaged.
 func (r *replay) run(ctx context.Context) error {
-	r.seqs, r.lastGood = make(map[uint32]uint64), r.chain.base.Moment
+	r.reader = segmentReader{Common: r.Common, target: r.catalog.target, base: r.chain.base.m, sealed: r.sealed, seqs: make(map[uint32]uint64)}
+	r.lastGood = r.chain.base.Moment
 	for id, p := range r.chain.base.m.Partitions {
-		r.seqs[uint32(id)] = p.Seq
+		r.reader.seqs[uint32(id)] = p.Seq
 	}
 	var missing error
 	for n, err := range r.catalog.segments(ctx, r.chain) {
@@ -84,7 +85,7 @@ func (r *replay) run(ctx context.Context) error {
 }
 
 func (r *replay) skip(n segmentName) {
-	clear(r.seqs)
+	clear(r.reader.seqs)
 	r.pass(n)
 }
 
@@ -97,30 +98,17 @@ func (r *replay) pass(n segmentName) {
 func (r *replay) readWaiting(ctx context.Context) error {
 	names := r.waiting
 	r.waiting = nil
-	pages, problems := make([][]logPage, len(names)), make([]error, len(names))
-	err := each(ctx, len(names), len(names), func(ctx context.Context, i int) error {
-		pages[i], problems[i] = r.read(ctx, names[i]) // the earlier segments still count
-		return nil
-	})
-	if err != nil {
+	failed, err := r.reader.read(ctx, names, func(i int, l *loaded) error {
+		err := r.visit(names[i], l.pages)
+		if err == nil {
+			r.pass(names[i])
+		}
 		return err
+	})
+	if failed != (segmentName{}) {
+		return r.fail(ctx, failed, err)
 	}
-	for i, n := range names {
-		if problems[i] != nil {
-			return r.fail(ctx, n, problems[i])
-		}
-		for _, p := range pages[i] {
-			if seq, known := r.seqs[p.partition]; known && seq != p.since {
-				return r.fail(ctx, n, damaged(n.String(), "it continues partition %d after entry %d instead of %d", p.partition, p.since, seq))
-			}
-			r.seqs[p.partition] = p.seq
-		}
-		if err := r.visit(n, pages[i]); err != nil {
-			return err
-		}
-		r.pass(n)
-	}
-	return nil
+	return err
 }
 
 // fail marks a damaged segment. Other commands, which see only names, then agree, and a running continuous backup begins a new period.
@@ -133,13 +121,4 @@ func (r *replay) fail(ctx context.Context, n segmentName, problem error) error {
 		r.Say(fmt.Sprintf("other commands cannot learn that %s is damaged: %v", n, err))
 	}
 	return interrupted(problem, r.lastGood)
-}
-
-func (r *replay) read(ctx context.Context, n segmentName) ([]logPage, error) {
-	base := r.chain.base.m
-	s, err := readSegment(ctx, r.catalog.target, n, len(base.Partitions))
-	if err != nil || r.sealed {
-		return nil, err
-	}
-	return s.pages(base.unpacker(r.SecretKeys), len(base.Partitions))
 }

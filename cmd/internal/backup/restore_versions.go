@@ -2,6 +2,8 @@ package backup
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"time"
@@ -22,6 +24,14 @@ const (
 	raisePoll = 100 * time.Millisecond
 	raisePart = 16 // in a cluster with keys, one in so many partitions is raised at a time
 )
+
+// versionOffset returns how much further than necessary a cluster raises its versions. Otherwise two clusters that begin with one backup
+// would give the same versions to different values. A partition with 10^9 writes overlaps that of another cluster with a chance of 1
+// in 9,000. Versions stay below the 2^53 of JSON readers for about 900 successors in a row.
+func versionOffset(cluster string) uint64 {
+	sum := sha256.Sum256([]byte(cluster))
+	return binary.BigEndian.Uint64(sum[:]) >> (64 - 44)
+}
 
 // tooLow returns the partitions whose next version the backup's cluster may have used, before or after the backup.
 func tooLow(at *kringv1.BackupPositions, highest uint64) (low []*kringv1.BackupPosition) {
@@ -85,7 +95,8 @@ func RaiseVersions(ctx context.Context, c Cluster, o Common, highest uint64, tim
 			if occupied {
 				low = low[:min(len(low), (total+raisePart-1)/raisePart)]
 			}
-			if err := c.RaiseVersions(ctx, &kringv1.RaiseVersionsRequest{ClusterId: at.GetClusterId(), Above: highest, Partitions: low}); err != nil {
+			above := highest + versionOffset(at.GetClusterId())
+			if err := c.RaiseVersions(ctx, &kringv1.RaiseVersionsRequest{ClusterId: at.GetClusterId(), Above: above, Partitions: low}); err != nil {
 				return err
 			}
 		}

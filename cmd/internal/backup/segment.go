@@ -64,7 +64,18 @@ type segmentHeader struct {
 	Positions map[uint32]position `json:"positions"`           // after this segment, of the partitions that have changed
 	Tokens    *[]byte             `json:"tokens,omitempty"`    // an AccessList, stored like a page; nil: no change
 	ReadOnly  bool                `json:"read_only,omitempty"` // at its cut, the cluster was read-only, and all writes had ended
+	cutFacts
 }
+
+// cutFacts is what a standby must know of a cut, besides its keys.
+type cutFacts struct {
+	// Source is set if the cluster is a standby itself. It is the moment of the first source's keys that it had, in Unix milliseconds.
+	Source int64 `json:"source_moment,omitempty"`
+	// TokenState says whether the last list of tokens is still that of the cluster. Empty: not known, as with older releases.
+	TokenState string `json:"token_state,omitempty"`
+}
+
+const tokensCurrent, tokensStale = "current", "stale"
 
 // segment is a file that was read.
 type segment struct {
@@ -100,16 +111,21 @@ func sealSegment(rest []byte) []byte {
 // readSegment reads a segment, and checks its checksum and its header.
 func readSegment(ctx context.Context, t target.Target, n segmentName, partitions int) (s *segment, err error) {
 	err = secondLook(func() error {
-		b, err := t.Get(ctx, n.String(), 0, maxFileBytes)
-		if errors.Is(err, fs.ErrNotExist) {
-			return damaged(n.String(), "it is missing")
-		}
+		b, err := getSegment(ctx, t, n, 0, maxFileBytes)
 		if err == nil {
 			s, err = decodeSegment(n.String(), b, partitions)
 		}
 		return err
 	})
 	return s, err
+}
+
+func getSegment(ctx context.Context, t target.Target, n segmentName, offset, length int64) ([]byte, error) {
+	b, err := t.Get(ctx, n.String(), offset, length)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, damaged(n.String(), "it is missing")
+	}
+	return b, err
 }
 
 func decodeSegment(name string, b []byte, partitions int) (*segment, error) {

@@ -90,6 +90,15 @@ func (m *manifest) settings(keys crypt.SecretKeys) (*savedSettings, error) {
 	return s, nil
 }
 
+// savedTokens returns the tokens of a backup for a standby; nil: it has none.
+func (m *manifest) savedTokens(keys crypt.SecretKeys) (*kringv1.AccessList, error) {
+	s, err := m.settings(keys)
+	if s == nil || !m.HasTokens && !s.Open {
+		return nil, err
+	}
+	return &kringv1.AccessList{Tokens: s.tokens, SourceUnixMillis: m.Moment.UnixMilli()}, nil
+}
+
 // checkSettings returns the backup's settings. It returns an error if the requested ones cannot be restored.
 func (r *restoring) checkSettings(ctx context.Context, m *manifest) (*savedSettings, error) {
 	s, err := m.settings(r.SecretKeys)

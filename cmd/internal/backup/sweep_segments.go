@@ -5,7 +5,12 @@ import (
 	"maps"
 	"slices"
 	"sync/atomic"
+	"time"
 )
+
+// standbyGrace is how long a continuous backup keeps a folder after the next one has begun, whatever the retention says. A standby
+// may not have read its last segments yet.
+const standbyGrace = 10 * time.Minute
 
 // sweepSegments deletes the folders of segments that no remaining backup leads to. It reads the manifests after the markers,
 // because a continuous backup writes them in the opposite order.
@@ -34,6 +39,9 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*Info) error {
 	needed, next := make(map[string]bool), make(map[string][]string)
 	for _, f := range folders(now) {
 		next[f.parent] = append(next[f.parent], f.id)
+		if f.parent != noFolder && time.Since(f.began()).Abs() < p.grace {
+			reached = append(reached, f.parent)
+		}
 	}
 	for ; len(reached) > 0; reached = reached[1:] {
 		if id := reached[0]; !needed[id] {

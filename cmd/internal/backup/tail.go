@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
@@ -24,102 +22,90 @@ var ErrNotContinuous = errors.New("has no continuous backup")
 // Place is the place after a segment.
 type Place = kringv1.SegmentPlace
 
-// Tail reads a continuous backup while it grows. It never writes to the target. It is not safe for concurrent use.
+// relistEvery is how often a Tail lists all markers and manifests. In between, it sees only markers that sort after the known ones.
+const relistEvery = time.Minute
+
+// Tail reads a continuous backup while it grows. It never writes to the target, and lists data files only for Base.Open. It is not safe
+// for concurrent use.
 type Tail struct {
-	Common
-	target target.Target
+	segmentReader
 
-	catalog *catalog
-	names   string // of the manifests and markers from which catalog was read
-	last    chain  // of the catalog
+	catalog   *catalog // has only markers of folders, and the newest manifests without their files
+	manifests []time.Time
+	listed    time.Time // zero: the catalog is in doubt
+	newest    string    // marker before that listing
+	last      chain     // of the catalog
 
-	checked stretch           // where seqs is valid
-	seqs    map[uint32]uint64 // at which the next page of a partition must begin, if that is known
-	broken  segmentName       // was damaged at the last reading; zero: none
+	checked stretch     // where seqs is valid
+	broken  segmentName // was damaged at the last reading; zero: none
+	probed  probe
 
 	stepBytes int // 0: the default
 }
 
 // NewTail returns a reader of a target.
-func NewTail(t target.Target, o Common) *Tail { return &Tail{Common: o, target: t} }
+func NewTail(t target.Target, o Common) *Tail {
+	return &Tail{segmentReader: segmentReader{Common: o, target: t}}
+}
 
-// refresh lists the target. It reads the manifests only if backups or folders have changed.
+// refresh updates the catalog. That usually takes one listing, which is empty.
 func (t *Tail) refresh(ctx context.Context) error {
-	sizes, err := t.target.List(ctx)
-	if err != nil {
-		return err
-	}
-	names := strings.Join(slices.DeleteFunc(slices.Sorted(maps.Keys(sizes)), func(name string) bool { return dataName.MatchString(name) }), " ")
-	if t.catalog != nil && names == t.names {
-		return nil
-	}
-	c, err := readManifests(ctx, t.target, t.Common, sizes, time.Time{})
-	if err != nil {
-		return err
-	}
-	chains := c.chains()
-	for _, info := range slices.Backward(c.backups) {
-		if len(chains) > 0 && info == chains[len(chains)-1].base {
-			t.catalog, t.names, t.last = c, names, chains[len(chains)-1]
-			return nil
-		}
-		if info.m == nil && info.State == Unreadable { // it may begin a newer period
-			return info.err
-		}
-	}
-	return fmt.Errorf("%s %w: run 'kring backup TARGET --continuous' at the source, and wait for its first backup", t.target, ErrNotContinuous)
-}
-
-// Base is a backup that segments continue.
-type Base struct {
-	Cluster    string
-	Moment     time.Time
-	Place      *Place // at which its segments begin
-	Partitions int
-	Highest    uint64              // of its versions
-	Tokens     *kringv1.AccessList // nil: it has none, because no administrator took it
-	// Open checks the backup's files. walk passes each key of a partition to visit, which may keep it. It is safe for concurrent use.
-	Open func(ctx context.Context) (walk Walk, err error)
-}
-
-// Walk reads the keys of one partition.
-type Walk func(ctx context.Context, partition int, visit func(*kringv1.BackupRecord) error) error
-
-// Base returns the backup of a moment if segments lead from it to the newest moment. Otherwise it returns the newest such backup.
-func (t *Tail) Base(ctx context.Context, wanted time.Time) (*Base, error) {
-	if err := t.refresh(ctx); err != nil {
-		return nil, err
-	}
-	info := t.last.base
-	for _, ch := range t.catalog.chains() {
-		if ch.base.Moment.Equal(wanted) && ch.base.State == Complete && ch.live && t.leadsToEnd(t.path(ch.base.m.Folder)) {
-			info = ch.base
-		}
-	}
-	m := info.m
-	b := &Base{Cluster: m.Cluster, Moment: m.Moment, Place: &Place{Folder: m.Folder}, Partitions: len(m.Partitions), Highest: m.highestVersion()}
-	b.Open = func(ctx context.Context) (Walk, error) {
-		if info.State != Complete {
-			return nil, info.err
-		}
-		r, err := newReader(ctx, t.target, m, nil, t.Common)
-		return r.walkDetached, err
-	}
-	s, err := m.settings(t.SecretKeys)
-	if s != nil && (m.HasTokens || s.Open) {
-		b.Tokens = &kringv1.AccessList{Tokens: s.tokens}
-	}
-	return b, err
-}
-
-func (r *reader) walkDetached(ctx context.Context, partition int, visit func(*record) error) error {
-	return r.walk(ctx, partition, func(rec *record) error {
-		rec, err := detach(rec)
-		if err != nil {
+	if time.Since(t.listed) < relistEvery {
+		if added, err := t.target.ListAfter(ctx, "", markerPrefix, t.newest); err != nil || len(added) == 0 {
 			return err
 		}
-		return visit(rec)
-	})
+	}
+	return t.relist(ctx)
+}
+
+// relist lists the markers before and after the manifests. A backup that begins a period writes its manifest first, and any other
+// backup its marker. So the catalog has the marker of each manifest that it needs, and the next refresh finds what came in between.
+func (t *Tail) relist(ctx context.Context) error {
+	t.listed, t.newest = time.Time{}, ""
+	before, err := t.target.ListAfter(ctx, "", markerPrefix, "")
+	if err != nil {
+		return err
+	}
+	for _, f := range folders(before) {
+		t.newest = max(t.newest, f.marker())
+	}
+	sizes, err := t.target.ListAfter(ctx, "", manifestPrefix, "")
+	if err != nil {
+		return err
+	}
+	if names := moments(sizes); t.catalog == nil || !slices.EqualFunc(names, t.manifests, time.Time.Equal) {
+		if t.catalog, err = t.readNewest(ctx, sizes); err != nil {
+			return err
+		}
+		t.manifests = names
+	}
+	if t.catalog.sizes, err = t.target.ListAfter(ctx, "", markerPrefix, ""); err != nil {
+		return err
+	}
+	chains := t.catalog.chains()
+	t.last, t.listed = chains[len(chains)-1], time.Now()
+	t.base = t.last.base.m
+	return nil
+}
+
+// readNewest returns a catalog that has the last chain.
+func (t *Tail) readNewest(ctx context.Context, sizes map[string]int64) (*catalog, error) {
+	for _, near := range []time.Time{time.Now(), {}} {
+		c, err := readManifests(ctx, t.target, t.Common, sizes, near)
+		if err != nil {
+			return nil, err
+		}
+		for _, info := range slices.Backward(c.backups) {
+			if info.m == nil && info.State == Unreadable { // it may begin a newer period
+				return nil, info.err
+			}
+			if info.m != nil && info.m.Folder != "" {
+				info.m.Files, c.backups = nil, []*Info{info}
+				return c, nil
+			}
+		}
+	}
+	return nil, fmt.Errorf("%s %w: run 'kring backup TARGET --continuous' at the source, and wait for its first backup", t.target, ErrNotContinuous)
 }
 
 // path returns the folders from one on, up to the end of its period.
@@ -155,6 +141,8 @@ type Reading struct {
 type End struct {
 	Until   time.Time // the state of the last cut has lasted until then; zero: not known
 	Problem error     // a damaged or missing segment hides later moments; nil: there are none
+	// Beyond says that the continuous backup has continued after the last cut, so Step.ReadOnly of that cut may no longer hold.
+	Beyond bool
 }
 
 // Follow passes all changes after a state to visit, in order. It passes only those of cuts that are complete in the target. Its memory
@@ -163,6 +151,14 @@ func (t *Tail) Follow(ctx context.Context, from Reading, visit func(*Step) error
 	if err := t.refresh(ctx); err != nil {
 		return End{}, err
 	}
+	end, err := t.follow(ctx, from, visit)
+	if end.Problem != nil || errors.Is(err, ErrGap) { // pruning or a new backup may explain it
+		t.listed = time.Time{}
+	}
+	return end, err
+}
+
+func (t *Tail) follow(ctx context.Context, from Reading, visit func(*Step) error) (End, error) {
 	path := t.path(from.Applied.GetFolder())
 	switch {
 	case t.last.base.Cluster != from.Cluster:
@@ -172,16 +168,17 @@ func (t *Tail) Follow(ctx context.Context, from Reading, visit func(*Step) error
 	case !onPath(path, from.Applied) || !onPath(path, cmp.Or(from.Applying, from.Applied)):
 		return End{}, fmt.Errorf("%w: a second process has continued it from an earlier moment", ErrGap)
 	}
-	s := &stepper{Tail: t, visit: visit, through: from.Applying, atCut: from.Applying == nil}
+	s := &stepper{Tail: t, visit: visit, through: from.Applying, atCut: from.Applying == nil, place: from.Applied}
 	end, err := s.run(ctx, path, int(from.Applied.GetSegments()))
+	beyond := end != stretch{s.place.GetFolder(), int(s.place.GetSegments())}
 	switch {
 	case err != nil && !errors.Is(err, ErrDamaged):
 		return End{}, err
-	case !s.atCut, err != nil && t.last.base.Moment.After(latest(from.Moment, s.moment)):
+	case !s.atCut, err != nil && stateOf(t.base.Moment, t.base.Source).After(latest(from.Moment, s.moment)):
 		return End{}, fmt.Errorf("%w: %w", ErrGap, cmp.Or(err, errors.New("segments have disappeared")))
 	case err != nil || s.steps > 0:
-		return End{Problem: err}, nil //nolint:nilerr // the reader has a whole cut, so damage after it is no failure
+		return End{Problem: err, Beyond: beyond}, nil //nolint:nilerr // the reader has a whole cut, so damage after it is no failure
 	}
 	until, err := readPulse(ctx, t.target, end)
-	return End{Until: until}, err
+	return End{Until: until, Beyond: beyond}, err
 }

@@ -11,7 +11,8 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// Step has the changes of some segments. A reader that is behind gets many cuts in one step, and a large cut takes several.
+// Step has the changes of some segments. A reader that is behind gets many cuts in one step, and a large cut takes several. A step
+// ends at Reading.Applying.
 type Step struct {
 	Records []*kringv1.BackupRecord // the last one of each key
 	Tokens  *kringv1.AccessList     // nil: they have not changed
@@ -19,8 +20,9 @@ type Step struct {
 	Toward  *Place                  // the reader has no change after this cut
 	Whole   bool                    // after the step, the reader has exactly the state of that cut. Only then are the next fields set
 
-	Moment   time.Time
-	ReadOnly bool // the cluster was read-only at Moment
+	Moment      time.Time // of the keys; if the cluster is a standby itself, that is a moment of its source
+	ReadOnly    bool      // the cluster was read-only at Moment
+	TokensStale bool      // the cluster's tokens may have changed since the last list
 }
 
 // recordBytes is about what a record takes in memory, besides its key and its value.
@@ -32,6 +34,7 @@ type stepper struct {
 	visit   func(*Step) error
 	through *Place // an earlier reader may have applied changes up to here; nil: passed
 	atCut   bool   // the reader has exactly the state of one cut
+	place   *Place // of the last such cut
 	moment  time.Time
 	steps   int
 
@@ -39,14 +42,6 @@ type stepper struct {
 	changes map[string]*record // of next
 	bytes   int
 	filled  bool // next has a segment
-}
-
-// loaded is a segment that was read.
-type loaded struct {
-	*segment
-	pages  []logPage
-	tokens *kringv1.AccessList
-	err    error
 }
 
 func placeOf(n segmentName) *Place { return &Place{Folder: n.folder, Segments: uint32(n.number)} }
@@ -57,8 +52,10 @@ func (s *stepper) run(ctx context.Context, path []stretch, skip int) (end stretc
 	if at := (stretch{path[0].folder, skip}); at != s.checked {
 		s.checked, s.seqs = at, make(map[uint32]uint64)
 	}
-	if s.broken != (segmentName{}) && s.load(ctx, s.broken).err == nil {
-		s.broken = segmentName{}
+	if s.broken != (segmentName{}) {
+		if _, err := s.complete(ctx, s.broken, nil, 0, ErrDamaged); err == nil { // that reads it again
+			s.broken = segmentName{}
+		}
 	}
 	var waiting []segmentName // of a cut that is not complete yet
 	for _, folder := range path {
@@ -70,7 +67,7 @@ func (s *stepper) run(ctx context.Context, path []stretch, skip int) (end stretc
 			whole--
 		}
 		waiting = names[whole:]
-		err := s.read(ctx, names[:whole])
+		err := s.addCuts(ctx, names[:whole])
 		if err == nil && problem == nil {
 			continue
 		}
@@ -90,84 +87,42 @@ func (s *stepper) run(ctx context.Context, path []stretch, skip int) (end stretc
 }
 
 // namesAfter returns the segments of a stretch without the first ones, up to the first one that is missing or known to be damaged.
-func (s *stepper) namesAfter(ctx context.Context, folder stretch, skip int) (names []segmentName, _ error) {
+func (s *stepper) namesAfter(ctx context.Context, folder stretch, skip int) (names []segmentName, problem error) {
 	if folder.count == skip {
 		return nil, nil
 	}
-	all, err := s.catalog.listFolder(ctx, folder)
-	if err != nil {
-		return nil, err
-	}
-	next := skip + 1
-	for _, n := range all {
-		switch {
-		case n.number <= skip:
-			continue
-		case n.number != next:
-			return names, damaged(folderPath(folder.folder), "segment %d is missing", next)
-		case n == s.broken:
-			return names, damaged(n.String(), "it cannot be read")
+	s.catalog.yieldSegments(ctx, folder, skip, func(n segmentName, err error) bool {
+		if problem = err; err == nil && n == s.broken {
+			problem = damaged(n.String(), "it cannot be read")
 		}
-		names, next = append(names, n), next+1
-	}
-	if next <= folder.count {
-		return names, damaged(folderPath(folder.folder), "segment %d is missing", next)
-	}
-	return names, nil
+		if problem == nil {
+			names = append(names, n)
+		}
+		return problem == nil
+	})
+	return names, problem
 }
 
-func (t *Tail) load(ctx context.Context, n segmentName) (l loaded) {
-	m := t.last.base.m
-	unpack := m.unpacker(t.SecretKeys)
-	l.segment, l.err = readSegment(ctx, t.target, n, len(m.Partitions))
-	if l.err == nil {
-		l.pages, l.err = l.segment.pages(unpack, len(m.Partitions))
+// addCuts adds segments whose last one completes a cut.
+func (s *stepper) addCuts(ctx context.Context, names []segmentName) error {
+	failed, err := s.read(ctx, names, func(i int, l *loaded) error {
+		rest := names[i:]
+		return s.add(rest[0], rest[slices.IndexFunc(rest, func(n segmentName) bool { return !n.partial })], l)
+	})
+	if failed != (segmentName{}) && errors.Is(err, ErrDamaged) {
+		s.broken = failed
 	}
-	if l.err == nil {
-		l.tokens, l.err = l.segment.tokens(unpack)
-	}
-	return l
+	return err
 }
 
-// read adds segments whose last one completes a cut. It holds Parallel of them in memory.
-func (s *stepper) read(ctx context.Context, names []segmentName) error {
-	for first := 0; first < len(names); first += s.Parallel {
-		files := make([]loaded, min(s.Parallel, len(names)-first))
-		err := each(ctx, len(files), len(files), func(ctx context.Context, i int) error {
-			files[i] = s.load(ctx, names[first+i]) // the earlier segments still count
-			return nil
-		})
-		for i := 0; err == nil && i < len(files); i++ {
-			rest := names[first+i:]
-			cut := rest[slices.IndexFunc(rest, func(n segmentName) bool { return !n.partial })]
-			if err = files[i].err; err == nil {
-				err = s.check(rest[0], files[i].pages)
-			}
-			if errors.Is(err, ErrDamaged) {
-				s.broken = rest[0]
-			}
-			if err == nil {
-				err = s.add(rest[0], cut, &files[i])
-			}
-		}
-		if err != nil {
-			return err
-		}
+// tokensStale judges the tokens at a cut. If its segment does not say, the newest backup shows whether an administrator runs the
+// continuous backup.
+func (s *stepper) tokensStale(l *loaded) bool {
+	if l.TokenState != "" || l.tokens != nil {
+		return l.TokenState == tokensStale
 	}
-	return nil
-}
-
-// check proves that the pages of a segment continue the earlier ones.
-func (s *stepper) check(n segmentName, pages []logPage) error {
-	seqs := make(map[uint32]uint64, len(pages))
-	for _, p := range pages {
-		if seq := cmp.Or(seqs[p.partition], s.seqs[p.partition], p.since); seq != p.since {
-			return damaged(n.String(), "it continues partition %d after entry %d instead of %d", p.partition, p.since, seq)
-		}
-		seqs[p.partition] = p.seq
-	}
-	maps.Copy(s.seqs, seqs)
-	return nil
+	list, err := s.base.savedTokens(s.SecretKeys)
+	return err != nil || list == nil
 }
 
 // add adds a segment to the next step. cut is the segment that completes its cut.
@@ -187,13 +142,18 @@ func (s *stepper) add(n, cut segmentName, l *loaded) error {
 		}
 		s.next.Highest = max(s.next.Highest, p.seq)
 	}
-	if s.through.GetFolder() == cut.folder && int(s.through.GetSegments()) <= cut.number {
+	passes := s.through.GetFolder() == cut.folder && int(s.through.GetSegments()) <= cut.number && !n.partial
+	if passes {
 		s.through = nil
 	}
+	if l.tokens != nil {
+		l.tokens.SourceUnixMillis = n.moment
+	}
 	s.next.Tokens, s.next.Toward = cmp.Or(l.tokens, s.next.Tokens), cmp.Or(s.through, placeOf(cut))
-	s.next.Whole, s.next.Moment, s.next.ReadOnly = !n.partial && s.through == nil, timeOf(n.moment), l.ReadOnly
+	s.next.Whole, s.next.Moment, s.next.ReadOnly = !n.partial && s.through == nil, stateOf(timeOf(n.moment), l.Source), l.ReadOnly
+	s.next.TokensStale = s.tokensStale(l)
 	s.checked, s.filled = stretch{n.folder, n.number}, true
-	if s.bytes >= cmp.Or(s.stepBytes, 2*fileBytes) {
+	if passes || s.bytes >= cmp.Or(s.stepBytes, 2*fileBytes) {
 		return s.flush()
 	}
 	return nil
@@ -208,7 +168,7 @@ func (s *stepper) flush() error {
 	s.next, s.changes, s.bytes, s.filled = Step{}, nil, 0, false
 	s.atCut, s.steps = step.Whole, s.steps+1
 	if step.Whole {
-		s.moment = step.Moment
+		s.moment, s.place = step.Moment, step.Toward
 	}
 	return s.visit(&step)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -46,7 +47,7 @@ func (r *tailing) noteTokens(list *kringv1.AccessList) {
 
 func (r *tailing) loadBase() {
 	t := r.s.t
-	base, err := r.Base(t.Context(), time.Time{})
+	base, err := r.Base(t.Context(), time.Time{}, time.Time{})
 	require.NoError(t, err)
 	walk, err := base.Open(t.Context())
 	require.NoError(t, err)
@@ -223,6 +224,62 @@ func TestTailStopsBeforeDamage(t *testing.T) {
 		s.to.files[name] = intact
 		r.requireAt(last)
 	}
+}
+
+// namesListed is a target that counts the names in its listings.
+type namesListed struct {
+	*memory
+	names int
+}
+
+func (c *namesListed) List(ctx context.Context) (map[string]int64, error) {
+	return c.ListAfter(ctx, "", "", "")
+}
+
+func (c *namesListed) ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error) {
+	sizes, err := c.memory.ListAfter(ctx, folder, prefix, after)
+	c.names += len(sizes)
+	return sizes, err
+}
+
+func TestTailListsOnlyWhatIsNew(t *testing.T) {
+	s := startStream(t)
+	r, to := newTailing(s, crypt.SecretKeys{}), &namesListed{memory: s.to}
+	r.requireAt(s.seconds(20)[19])
+	r.target, r.listed = to, time.Now().Add(time.Hour)
+	before := len(s.to.files)
+	r.requireAt(s.seconds(1)[0])
+	require.Equal(t, len(s.to.files)-before, to.names)
+}
+
+func TestBaseIsNeverOlderThanItsReader(t *testing.T) {
+	s := startStream(t)
+	r, last := newTailing(s, crypt.SecretKeys{}), s.seconds(3)[2]
+	_, err := r.Base(t.Context(), time.Time{}, last.Add(time.Millisecond))
+	require.ErrorIs(t, err, ErrOlder)
+	base, err := r.Base(t.Context(), time.Time{}, last)
+	require.NoError(t, err)
+	walk, err := base.Open(t.Context())
+	require.NoError(t, err)
+	keys := map[string]string{}
+	for id := range base.Partitions {
+		require.NoError(t, walk(t.Context(), id, func(rec *record) error { keys[string(rec.Key)] = string(rec.Value); return nil }))
+	}
+	require.Equal(t, s.c.moments[last.UnixMilli()], keys)
+	require.NoError(t, base.Close())
+}
+
+func TestLargeValuesInSegmentsAndLogPages(t *testing.T) {
+	s := startStream(t)
+	r, noise := newTailing(s, crypt.SecretKeys{}), make([]byte, largeValue+1)
+	_, err := rand.NewChaCha8([32]byte{}).Read(noise)
+	require.NoError(t, err)
+	s.c.put("large", string(noise))
+	r.Parallel = fetchAheadBytes / largeValue // so the segment takes two reads
+	r.requireAt(s.cut())
+	require.NoError(t, s.takeBackup(t.Context()))
+	r.loadBase()
+	require.Equal(t, s.c.values(), r.keys)
 }
 
 // fenced is a cluster that may be read-only.

@@ -28,6 +28,7 @@ type TakeOptions struct {
 	OnEmpty func(cluster string) error
 
 	atCut     *cutBackup    // nil: the backup is not of a continuous backup
+	grace     time.Duration // see standbyGrace; 0: none
 	fileBytes int           // 0: the constant
 	round     time.Duration // 0: roundTime
 }
@@ -69,7 +70,7 @@ func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Take
 		err = r.addSettings(ctx, w.m)
 	}
 	if err == nil {
-		w.m.Folder = o.atCut.folderID()
+		w.m.Folder, w.m.Source = o.atCut.folderID(), at.GetStandby().GetSourceUnixMillis()
 		err = w.finish(ctx, time.UnixMilli(at.GetUnixMillis()), before)
 	}
 	if err != nil {
@@ -213,7 +214,7 @@ func (r *taker) prune(ctx context.Context, finished *writer) error {
 	if r.Keep.KeepsAll() {
 		return nil
 	}
-	p := &pruner{Common: r.Common, target: r.target, notes: r.notes, own: finished, keep: r.Keep}
+	p := &pruner{Common: r.Common, target: r.target, notes: r.notes, own: finished, keep: r.Keep, grace: r.grace}
 	if finished == nil {
 		p.Say = func(string) {}
 	}

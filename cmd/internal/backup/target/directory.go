@@ -9,6 +9,8 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
+	"strings"
 	"syscall"
 )
 
@@ -124,11 +126,17 @@ func (d directory) Get(_ context.Context, name string, offset, length int64) (_ 
 	return b, err
 }
 
-func (d directory) List(context.Context) (map[string]int64, error) {
+func (d directory) List(ctx context.Context) (map[string]int64, error) {
+	return d.ListAfter(ctx, "", "", "")
+}
+
+func (d directory) ListAfter(_ context.Context, folder, prefix, after string) (map[string]int64, error) {
+	d = d.folder(folder)
 	entries, err := os.ReadDir(string(d))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !strings.HasPrefix(e.Name(), prefix) || e.Name() <= after })
 	sizes := make(map[string]int64, len(entries))
 	for _, e := range entries {
 		switch info, err := os.Stat(filepath.Join(string(d), e.Name())); {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
@@ -40,6 +41,12 @@ func (p patient) List(ctx context.Context) (map[string]int64, error) {
 
 func (p patient) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
 	return within(ctx, p, "list "+folder+" in", func(ctx context.Context) (map[string]int64, error) { return p.Target.ListFolder(ctx, folder) })
+}
+
+func (p patient) ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error) {
+	return within(ctx, p, "list "+path.Join(folder, prefix+"*")+" in", func(ctx context.Context) (map[string]int64, error) {
+		return p.Target.ListAfter(ctx, folder, prefix, after)
+	})
 }
 
 func (p patient) Delete(ctx context.Context, name string) error {

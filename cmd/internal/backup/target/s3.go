@@ -103,7 +103,7 @@ func (b *bucket) call(request func(*minio.Core) error) error {
 // key returns the key of a file. It uses the clean prefix, unless the prefix as it was written has files.
 func (b *bucket) key(ctx context.Context, name string) (string, error) {
 	if b.prefix.Load() == nil {
-		switch sizes, err := b.list(ctx, b.written); {
+		switch sizes, err := b.list(ctx, b.written, "", ""); {
 		case errors.As(err, new(transient)):
 			return "", err
 		case err == nil && len(sizes) > 0:
@@ -156,7 +156,7 @@ func (b *bucket) List(ctx context.Context) (map[string]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	sizes, err := b.list(ctx, prefix)
+	sizes, err := b.list(ctx, prefix, "", "")
 	if err == nil {
 		b.listed.Store(new(maps.Clone(sizes)))
 	}
@@ -164,22 +164,30 @@ func (b *bucket) List(ctx context.Context) (map[string]int64, error) {
 }
 
 func (b *bucket) ListFolder(ctx context.Context, folder string) (map[string]int64, error) {
-	prefix, err := b.key(ctx, folder+"/")
+	return b.ListAfter(ctx, folder, "", "")
+}
+
+func (b *bucket) ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error) {
+	dir, err := b.key(ctx, withSlash(folder))
 	if err != nil {
 		return nil, err
 	}
-	return b.list(ctx, prefix)
+	return b.list(ctx, dir, prefix, after)
 }
 
-func (b *bucket) list(ctx context.Context, prefix string) (sizes map[string]int64, _ error) {
+func (b *bucket) list(ctx context.Context, dir, prefix, after string) (sizes map[string]int64, _ error) {
+	o := minio.ListObjectsOptions{Prefix: dir + prefix}
+	if after != "" {
+		o.StartAfter = dir + after
+	}
 	err := b.call(func(c *minio.Core) error {
 		sizes = make(map[string]int64)
-		for object := range c.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
+		for object := range c.ListObjectsIter(ctx, b.name, o) {
 			if object.Err != nil {
 				return object.Err
 			}
-			if !strings.HasSuffix(object.Key, "/") {
-				sizes[strings.TrimPrefix(object.Key, prefix)] = object.Size
+			if !strings.HasSuffix(object.Key, "/") && object.Key > o.StartAfter { // some servers ignore that
+				sizes[strings.TrimPrefix(object.Key, dir)] = object.Size
 			}
 		}
 		return ctx.Err() // a listing that is cut off may end without an error

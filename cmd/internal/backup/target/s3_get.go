@@ -76,7 +76,7 @@ func (b *bucket) checkSize(ctx context.Context, name, key string, offset int64, 
 	if agrees() {
 		return size, nil
 	}
-	now, err := b.list(ctx, key)
+	now, err := b.list(ctx, key, "", "")
 	if err != nil {
 		return 0, err
 	}

@@ -19,6 +19,9 @@ type Target interface {
 	List(ctx context.Context) (map[string]int64, error)
 	// ListFolder is List for the files in a folder, such as a/b. Their names are without the folder.
 	ListFolder(ctx context.Context, folder string) (map[string]int64, error)
+	// ListAfter is ListFolder for the files whose names begin with prefix, and sort after another name. folder may be empty. In S3, its
+	// cost does not depend on the other files.
+	ListAfter(ctx context.Context, folder, prefix, after string) (map[string]int64, error)
 	// Delete removes a file if it exists.
 	Delete(ctx context.Context, name string) error
 	// String returns the location. Equivalent spellings of a location give the same text.

@@ -2,9 +2,11 @@ package target
 
 import (
 	"context"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -131,4 +133,35 @@ func TestLocationsThatCannotBeMeant(t *testing.T) {
 	require.Error(t, err, "no new backup goes where an earlier mistake has put one")
 	_, err = Parse("nas:backups", true)
 	require.NoError(t, err, "but that one can be restored")
+}
+
+func TestListAfterCostsOnlyItsNames(t *testing.T) {
+	server := s3test.Start(t)
+	for name, value := range server.Environment(t) {
+		t.Setenv(name, value)
+	}
+	for i := range 2*s3test.PageSize + 1 {
+		server.Store(fmt.Sprint("p/data-", i), nil)
+	}
+	for _, location := range []string{t.TempDir(), "s3://" + s3test.Bucket + "/p"} {
+		d, err := Open(location, Options{Timeout: time.Minute})
+		require.NoError(t, err)
+		for _, name := range []string{"data-0", "s-1", "s-2", "t", "s/f/1", "s/f/2"} {
+			require.NoError(t, d.Put(t.Context(), name, []byte("x")))
+		}
+		sizes, err := d.ListAfter(t.Context(), "", "s-", "s-1")
+		require.NoError(t, err)
+		require.Equal(t, map[string]int64{"s-2": 1}, sizes)
+		sizes, err = d.ListAfter(t.Context(), "s/f", "", "1")
+		require.NoError(t, err)
+		require.Equal(t, map[string]int64{"2": 1}, sizes)
+		if strings.HasPrefix(location, "s3:") {
+			require.Equal(t, s3test.Listed{Pages: 2, Names: 2}, server.Listed())
+			server.SetPageDelay(time.Millisecond)
+			sizes, err = d.List(t.Context())
+			require.NoError(t, err)
+			require.Len(t, sizes, 2*s3test.PageSize+4)
+			require.Equal(t, 2+3, server.Listed().Pages)
+		}
+	}
 }

@@ -3,6 +3,7 @@ package s3test
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/xml"
 	"fmt"
 	"io"
@@ -15,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
 )
 
 // Bucket is the name of the bucket.
@@ -29,7 +32,30 @@ type Server struct {
 
 	mu      sync.Mutex
 	objects map[string][]byte
+	sorted  []string // the keys of objects; nil: they must be sorted again
 	hook    Hook
+	delay   time.Duration
+	listed  Listed
+}
+
+// PageSize is how many names the page of a listing has at most, as at Amazon.
+const PageSize = 1000
+
+// Listed counts the pages of listings, and their names.
+type Listed struct{ Pages, Names int }
+
+// Listed returns what the server has listed so far.
+func (s *Server) Listed() Listed {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.listed
+}
+
+// SetPageDelay sets how long a full page of a listing takes. A shorter one takes its share of that.
+func (s *Server) SetPageDelay(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.delay = d
 }
 
 // Start starts a server that ends with the test.
@@ -69,7 +95,7 @@ func (s *Server) Objects() map[string][]byte {
 func (s *Server) Store(key string, data []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.objects[key] = data
+	s.objects[key], s.sorted = data, nil
 }
 
 // Refuse answers with an error of S3, and returns true.
@@ -92,7 +118,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	w.Header().Set("ETag", `"0"`)
-	switch data, exists := s.Objects()[key]; {
+	s.mu.Lock()
+	data, exists := s.objects[key]
+	s.mu.Unlock()
+	switch {
 	case r.URL.Query().Has("location"):
 		fmt.Fprint(w, "<LocationConstraint></LocationConstraint>")
 	case r.Method == http.MethodPut && exists && r.Header.Get("If-None-Match") == "*":
@@ -103,9 +132,10 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(s.objects, key)
+		s.sorted = nil
 		w.WriteHeader(http.StatusNoContent)
 	case key == "":
-		s.list(w, r.URL.Query().Get("prefix"))
+		s.list(w, r)
 	case !exists:
 		Refuse(w, http.StatusNotFound, "NoSuchKey")
 	default:
@@ -113,22 +143,48 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *Server) list(w http.ResponseWriter, prefix string) {
-	type item struct {
-		Key  string
-		Size int
-	}
-	var result struct {
-		XMLName  xml.Name `xml:"ListBucketResult"`
-		Contents []item
-	}
-	objects := s.Objects()
-	for _, key := range slices.Sorted(maps.Keys(objects)) {
-		if rest, ok := strings.CutPrefix(key, prefix); ok && !strings.Contains(rest, "/") {
-			result.Contents = append(result.Contents, item{key, len(objects[key])})
-		}
-	}
-	if err := xml.NewEncoder(w).Encode(result); err != nil {
+type item struct {
+	Key  string
+	Size int
+}
+
+type page struct {
+	XMLName               xml.Name `xml:"ListBucketResult"`
+	Contents              []item
+	IsTruncated           bool
+	NextContinuationToken string `xml:",omitempty"`
+}
+
+func (s *Server) list(w http.ResponseWriter, r *http.Request) {
+	query := r.URL.Query()
+	result, delay := s.page(query.Get("prefix"), cmp.Or(query.Get("continuation-token"), query.Get("start-after")))
+	if !backoff.Pause(r.Context(), delay) || xml.NewEncoder(w).Encode(result) != nil {
 		panic(http.ErrAbortHandler)
 	}
+}
+
+// page returns the next page of a listing, and the time that it takes.
+func (s *Server) page(prefix, after string) (result page, _ time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.sorted == nil {
+		s.sorted = slices.Sorted(maps.Keys(s.objects))
+	}
+	first, _ := slices.BinarySearch(s.sorted, max(prefix, after+"\x00"))
+	for _, key := range s.sorted[first:] {
+		rest, ok := strings.CutPrefix(key, prefix)
+		if !ok {
+			break
+		}
+		if strings.Contains(rest, "/") {
+			continue
+		}
+		if len(result.Contents) == PageSize {
+			result.IsTruncated, result.NextContinuationToken = true, result.Contents[PageSize-1].Key
+			break
+		}
+		result.Contents = append(result.Contents, item{key, len(s.objects[key])})
+	}
+	s.listed = Listed{s.listed.Pages + 1, s.listed.Names + len(result.Contents)}
+	return result, s.delay * time.Duration(len(result.Contents)) / PageSize
 }
