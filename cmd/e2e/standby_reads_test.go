@@ -51,7 +51,7 @@ func TestStandbyReadsAndGaps(t *testing.T) {
 	for keys := at.Scan(ctx, 0, "users/*", 100).Iterator(); keys.Next(ctx); {
 		scanned++
 	}
-	require.Equal(t, 2000, scanned, "the cursors need no write")
+	require.Equal(t, 2000, scanned, "the cursors pass the fence")
 	lag, err := metric(ctx, p.standby.Topology().Of(local.Coordinator)[0].Endpoint(), "kring_coordinator_standby_lag_seconds")
 	require.NoError(t, err)
 	require.Positive(t, lag)
@@ -81,7 +81,7 @@ func requireHalfAppliedTreeIsRetried(t *testing.T, p *standbyPair, c *client.Cli
 		return calls.ApplyChanges(ctx, &kringv1.ApplyChangesRequest{ClusterId: state.GetClusterId(), Fence: fence, Records: []*kringv1.BackupRecord{r}})
 	}
 	var page client.Item
-	for page, err = range c.Scan(ctx, client.Range{Prefix: []byte(ownkeys.Pages), Values: true}) {
+	for page, err = range c.Scan(ctx, client.Range{Prefix: []byte(ownkeys.Pages), Start: []byte(ownkeys.Pages + "{"), Values: true}) {
 		require.NoError(t, err)
 	}
 	fence, gone := state.GetFence().GetNumber(), &kringv1.BackupRecord{Key: page.Key, Kind: kringv1.BackupRecord_KIND_DELETED}
@@ -110,6 +110,9 @@ func storedKeys(t *testing.T, f *fixture, withVersions bool) map[string]string {
 		require.NoError(t, err)
 		if !withVersions {
 			item.Version = 0
+		}
+		if strings.HasPrefix(string(item.Key), ownkeys.Standby) {
+			continue
 		}
 		if a := item.Attributes; a.Expires.IsZero() || time.Until(a.Expires) > 2*time.Hour {
 			keys[string(item.Key)] = fmt.Sprintf("%d %v %x", item.Version, a, sha256.Sum256(item.Value))

@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/internal/ownkeys"
@@ -34,81 +36,148 @@ type applier struct {
 	Options
 	*hold
 	source     Source
-	id         string // of the standby
-	partitions uint32 // likewise; 0: not known yet
+	id         string   // of the standby
+	partitions uint32   // likewise; 0: not known yet
+	prefixes   []string // of the stamps
 
-	reload  bool     // the segments cannot bring the keys to the newest cut
-	highest uint64   // of the source's versions that this process has seen
-	before  []uint64 // the positions of the standby when this process began a load; nil: it has begun none
+	proof   proof
+	failed  atomic.Bool // a write has, since the proof was read
+	decided bool        // the record says that the cluster was promoted, so only the fence may be missing
+	loading *loading    // nil: this process has begun no load
+	ahead   lookAhead   // while the standby is full
+	highest uint64      // of the source's versions that this process has seen
+	changed time.Time   // when a step last had keys
 }
 
 func newApplier(h *hold, source Source, o Options) *applier {
-	return &applier{Options: o, hold: h, source: source, id: h.state.GetClusterId()}
+	return &applier{Options: o, hold: h, source: source, id: h.state.GetClusterId(), changed: time.Now()}
 }
 
 // catchUp applies all cuts that the target has. Unless it returns an error, the keys then have exactly the state of one cut.
 // problem says why that may not be the newest one.
 func (a *applier) catchUp(ctx context.Context) (problem, err error) {
 	problem, err = a.pass(ctx)
-	if errors.Is(err, backup.ErrGap) || errors.Is(err, errVersions) || errors.Is(err, errLost) {
-		a.Say(fmt.Sprintf("warning: %v. The standby loads the newest backup again", err))
-		a.reload = true
+	if errors.Is(err, errRecovered) {
 		problem, err = a.pass(ctx)
+	}
+	if isFull(err) {
+		err = cmp.Or(a.makeRoom(ctx), errFull)
 	}
 	return problem, err
 }
 
-func (a *applier) pass(ctx context.Context) (problem, _ error) {
-	if p, lost := a.look(); lost || a.reload || p.GetLoad() != nil || p.GetApplied() == nil {
-		if err := a.load(ctx); err != nil {
+func (a *applier) pass(ctx context.Context) (problem, err error) {
+	if err = a.check(ctx); err == nil && a.look().GetApplied() == nil {
+		err = a.load(ctx, nil)
+	}
+	if err != nil {
+		return nil, err
+	}
+	problem, err = a.applySegments(ctx)
+	if errors.Is(err, backup.ErrGap) || errors.Is(err, errVersions) {
+		if err = a.load(ctx, err); err == nil {
+			problem, err = a.applySegments(ctx)
+		}
+	}
+	return problem, err
+}
+
+func readingOf(p *progress) backup.Reading {
+	return backup.Reading{Cluster: p.GetSource(), Applied: p.GetApplied(), Applying: p.GetApplying(), Moment: time.UnixMilli(p.GetMomentUnixMillis())}
+}
+
+func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
+	end, err := a.source.Follow(ctx, readingOf(a.look()), func(s *backup.Step) error { return a.step(ctx, s) })
+	if err != nil {
+		return nil, err
+	}
+	if a.proof.keeps && slices.Contains(a.proof.counted, 0) { // the standby has begun below role.RecordLevel
+		if err := a.save(ctx, func(*progress) {}); err != nil {
+			return nil, err
+		}
+		if err := a.stampAll(ctx, a.look().GetMomentUnixMillis(), func(*progress) {}); err != nil {
 			return nil, err
 		}
 	}
-	p, _ := a.look()
-	from := backup.Reading{Cluster: p.GetSource(), Applied: p.GetApplied(), Applying: p.GetApplying(), Moment: time.UnixMilli(p.GetMomentUnixMillis())}
-	end, err := a.source.Follow(ctx, from, func(s *backup.Step) error { return a.step(ctx, s) })
-	if err == nil && !end.Until.IsZero() {
-		a.update(func(p *kringv1.StandbyProgress) { p.MomentUnixMillis = max(p.MomentUnixMillis, end.Until.UnixMilli()) })
+	if p := a.look(); end.Until.UnixMilli() > p.GetMomentUnixMillis() || end.Beyond && p.GetSourceReadOnly() {
+		err = a.save(ctx, func(p *progress) {
+			p.MomentUnixMillis, p.SourceReadOnly = max(p.MomentUnixMillis, end.Until.UnixMilli()), p.SourceReadOnly && !end.Beyond
+		})
 	}
 	return end.Problem, err
 }
 
-// step applies a step. The coordinators first learn how far it reaches, so that a later process knows which keys may have changed.
+// step applies a step.
 func (a *applier) step(ctx context.Context, s *backup.Step) error {
 	a.highest = max(a.highest, s.Highest)
-	switch p, lost := a.look(); {
-	case lost:
-		return errLost
-	case a.highest+ring.OverrideGap >= p.GetLowestVersion(): // the gap covers the writes that no segment has
+	if a.highest+ring.OverrideGap >= a.look().GetLowestVersion() { // the gap covers the writes that no segment has
 		return errVersions
 	}
-	a.update(func(p *kringv1.StandbyProgress) { p.Applying = s.Toward })
-	if len(s.Records) > 0 || s.Tokens != nil {
-		if err := a.report(ctx, false); err != nil {
-			return err
-		}
+	if err := a.apply(ctx, s, a.ahead.omit(a.look(), s.Records)); err != nil || !s.Whole {
+		return err
+	}
+	a.ahead = lookAhead{}
+	return a.commit(ctx, func(p *progress) {
+		p.Applied, p.Applying, p.MomentUnixMillis, p.SourceReadOnly, p.TokensStale = s.Toward, nil, s.Moment.UnixMilli(), s.ReadOnly, s.TokensStale
+	})
+}
+
+// apply writes the tokens and some records of a step. It first notes how far the step reaches, so that a later process knows which
+// keys may have changed.
+func (a *applier) apply(ctx context.Context, s *backup.Step, records []*record) error {
+	if records = slices.DeleteFunc(records, staysBehind); len(records) == 0 && s.Tokens == nil {
+		return nil
+	}
+	if len(records) > 0 {
+		a.changed = time.Now()
+	}
+	if err := a.save(ctx, func(p *progress) { p.Applying = s.Toward }); err != nil {
+		return err
 	}
 	if err := a.copyTokens(ctx, s.Tokens); err != nil {
 		return err
 	}
-	if err := a.write(ctx, s.Records); err != nil || !s.Whole {
-		return err
+	moment := a.look().GetMomentUnixMillis()
+	if s.Whole {
+		moment = s.Moment.UnixMilli()
 	}
-	a.update(func(p *kringv1.StandbyProgress) {
-		p.Applied, p.Applying, p.MomentUnixMillis, p.SourceReadOnly, p.Problem = s.Toward, nil, s.Moment.UnixMilli(), s.ReadOnly, ""
-	})
-	return a.report(ctx, false)
+	return a.write(ctx, records, moment, false)
 }
 
-// write applies records of different keys. It sends those of a partition together, so that readers rarely see half of a collection.
-func (a *applier) write(ctx context.Context, records []*record) error {
-	if len(records) == 0 {
+// staysBehind reports whether a key of the source is not copied. Redis's messages end with their delivery, and a write would deliver
+// them again. The source may have the record of a standby too.
+func staysBehind(r *record) bool {
+	return bytes.HasPrefix(r.GetKey(), []byte(ownkeys.Messages)) || bytes.HasPrefix(r.GetKey(), []byte(ownkeys.Standby))
+}
+
+// copyTokens replaces the tokens that came from the source. list may be nil.
+func (a *applier) copyTokens(ctx context.Context, list *kringv1.AccessList) error {
+	if list == nil {
 		return nil
 	}
-	fence, err := a.fence(ctx)
-	if err == nil && a.partitions == 0 {
-		_, err = a.positions(ctx)
+	err := a.sendTokens(ctx, list)
+	a.proof.tokens = max(a.proof.tokens, a.known().GetTokensUnixMillis())
+	return err
+}
+
+// stampAll stamps every partition, and commits a change of the progress.
+func (a *applier) stampAll(ctx context.Context, moment int64, change func(*progress)) error {
+	if err := a.write(ctx, nil, moment, true); err != nil {
+		return err
 	}
+	return a.commit(ctx, change)
+}
+
+// write applies records of different keys, of a moment. It sends those of a partition together and in order, so that readers rarely
+// see half of a collection, and the stamp comes last. It stamps only the partitions with records, or all.
+func (a *applier) write(ctx context.Context, records []*record, moment int64, all bool) error {
+	fence, err := a.fence(ctx)
+	if err != nil {
+		return err
+	}
+	p := a.look()
+	p.MomentUnixMillis, p.Target, p.Problem = moment, "", ""
+	stamp, err := proto.Marshal(&kringv1.StandbyRecord{Progress: p})
 	if err != nil {
 		return err
 	}
@@ -117,25 +186,34 @@ func (a *applier) write(ctx context.Context, records []*record) error {
 		id := ring.PartitionOf(r.GetKey(), a.partitions)
 		byPartition[id] = append(byPartition[id], r)
 	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(a.Parallel)
-	b := batcher{send: func(batch []*record) error {
-		group.Go(func() error { return a.send(ctx, fence, batch) })
-		return context.Cause(ctx)
-	}}
-	for _, r := range slices.Concat(byPartition...) {
-		if err = b.add(r); err != nil {
-			break
+	lanes := make([][]*record, a.Parallel)
+	for id, own := range byPartition {
+		if a.proof.keeps && (all || len(own) > 0) {
+			own = append(own, a.stamp(id, p.GetRound(), stamp)...)
 		}
+		lanes[id%len(lanes)] = append(lanes[id%len(lanes)], own...)
 	}
-	err = cmp.Or(err, b.flush())
-	return cmp.Or(group.Wait(), err)
+	group, running := errgroup.WithContext(ctx)
+	for _, lane := range lanes {
+		group.Go(func() error {
+			b := batcher{send: func(batch []*record) error { return a.send(running, fence, batch) }}
+			for _, r := range lane {
+				if err := b.add(r); err != nil {
+					return err
+				}
+			}
+			return b.flush()
+		})
+	}
+	a.proof.least = max(a.proof.least, moment)
+	return group.Wait()
 }
 
 func (a *applier) send(ctx context.Context, fence uint64, batch []*record) error {
 	err := a.cluster.ApplyChanges(ctx, &kringv1.ApplyChangesRequest{ClusterId: a.id, Fence: fence, Records: batch})
 	if err != nil {
 		a.spoil()
+		a.failed.Store(true)
 	}
 	return err
 }
@@ -152,7 +230,9 @@ func (a *applier) positions(ctx context.Context) (seqs []uint64, _ error) {
 	for _, p := range at.GetPartitions() {
 		seqs = append(seqs, p.GetSeq())
 	}
-	a.partitions = uint32(len(seqs))
+	if a.partitions == 0 {
+		a.partitions, a.prefixes = uint32(len(seqs)), stampPrefixes(uint32(len(seqs)))
+	}
 	return seqs, nil
 }
 
@@ -162,7 +242,7 @@ func (a *applier) noteProblem(err error) {
 	if err != nil {
 		text, _, _ = strings.Cut(err.Error(), "\n")
 	}
-	a.update(func(p *kringv1.StandbyProgress) {
+	a.update(func(p *progress) {
 		p.Problem = strings.ToValidUTF8(text[:min(len(text), maxProblemBytes)], "")
 	})
 }
@@ -174,11 +254,7 @@ type batcher struct {
 	bytes   int
 }
 
-// add leaves out Redis's messages: they end with their delivery, and a write would deliver them again.
 func (b *batcher) add(r *record) error {
-	if bytes.HasPrefix(r.GetKey(), []byte(ownkeys.Messages)) {
-		return nil
-	}
 	b.records, b.bytes = append(b.records, r), b.bytes+r.SizeVT()
 	if len(b.records) < batchKeys && b.bytes < batchBytes {
 		return nil

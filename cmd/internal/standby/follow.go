@@ -15,18 +15,22 @@ import (
 )
 
 const (
-	pollEvery = 500 * time.Millisecond // each poll lists the target twice
-	maxPause  = 5 * time.Second        // after a failure
-	sayEvery  = time.Minute            // that a failure lasts
+	// Each poll lists the target twice, and S3 bills that. So polls are rarer while the source has changed no key for idleAfter.
+	pollEvery, idlePollEvery, idleAfter = 500 * time.Millisecond, 2250 * time.Millisecond, 30 * time.Second
+	// deadAfter is how long a promotion may report nothing before the applier continues.
+	deadAfter = 15 * time.Second
+
+	maxPause = 5 * time.Second // after a failure
+	sayEvery = time.Minute     // that a failure lasts
 )
 
 // ErrPromoted means that Follow was called for a cluster that is no standby any more.
-var ErrPromoted = errors.New("this cluster was promoted, and follows no backup any more: remove its follower. For a new standby, " +
+var ErrPromoted = errors.New("this cluster was promoted, and follows no backup any more: remove its applier. For a new standby, " +
 	"start a new cluster")
 
 var errHasKeys = errors.New("the cluster has keys, and a standby would delete them: start a new, empty cluster, or check --addr")
 
-// Follow makes an empty cluster a standby of a source, or resumes that. It takes over from an earlier follower. Once it has begun, it
+// Follow makes an empty cluster a standby of a source, or resumes that. It takes over from an earlier applier. Once it has begun, it
 // outlasts all failures. It returns nil when ctx ends, or when the cluster is promoted.
 func Follow(ctx context.Context, c Cluster, source Source, o Options) error {
 	s, err := prepare(ctx, c, source, o)
@@ -40,12 +44,12 @@ func Follow(ctx context.Context, c Cluster, source Source, o Options) error {
 		}
 	}
 	if ctx.Err() != nil {
-		return nil //nolint:nilerr // an interruption is how a follower ends
+		return nil //nolint:nilerr // an interruption is how an applier ends
 	}
 	return err
 }
 
-// prepare checks the cluster and the source, and returns the state that the follower replaces; nil: it has nothing to do.
+// prepare checks the cluster and the source, and returns the state that the applier replaces; nil: it has nothing to do.
 func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1.FenceState, error) {
 	s, err := readState(ctx, c)
 	if err != nil {
@@ -54,9 +58,9 @@ func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1
 	if fenceOf(s).Promoted {
 		return nil, ErrPromoted
 	}
-	base, err := source.Base(ctx, time.Time{})
+	base, err := source.Base(ctx, time.Time{}, time.Time{})
 	for f := (failures{say: o.Say}); err != nil && fenceOf(s).Standby() && !wrongArguments(err) && f.pause(ctx, err); {
-		base, err = source.Base(ctx, time.Time{})
+		base, err = source.Base(ctx, time.Time{}, time.Time{})
 	}
 	if err == nil {
 		err = checkSource(base, s.GetClusterId(), s.GetStandby().GetProgress(), o.Target)
@@ -86,7 +90,8 @@ func closeEmpty(ctx context.Context, c Cluster, s *kringv1.FenceState) (*kringv1
 		return nil, err
 	}
 	if err = checkEmpty(ctx, c); errors.Is(err, errHasKeys) && !fenceOf(s).Closed() {
-		return nil, errors.Join(err, Open(ctx, c))
+		_, failure := Open(ctx, c)
+		return nil, errors.Join(err, failure)
 	}
 	return closed, err
 }
@@ -99,23 +104,29 @@ func checkEmpty(ctx context.Context, c Cluster) error {
 	return err
 }
 
-// awaitTurn waits for the end of a promotion. If that has failed, it returns the state that the follower replaces.
+// awaitTurn waits for the end of a promotion. If that has failed, it returns the state that the applier replaces.
 func awaitTurn(ctx context.Context, c Cluster, o Options) (*kringv1.FenceState, error) {
-	said := false
+	said, report, heard := false, uint64(0), time.Now()
 	for f := (failures{say: o.Say}); ; {
 		s, err := readState(ctx, c)
+		if last := s.GetStandby().GetProgress().GetReport(); err != nil || last != report {
+			report, heard = last, time.Now()
+		}
 		switch fence := fenceOf(s); {
 		case err != nil:
 		case fence.Promoted:
-			o.Say("the cluster was promoted, so the follower ends")
+			o.Say("the cluster was promoted, so the applier ends")
 			return nil, nil
 		case fence.Mode == ring.FenceStandby && fence.Holder == 0:
-			o.Say("the promotion has failed, so the follower continues")
+			o.Say("the promotion has failed, so the applier continues")
 			return s, nil
 		case fence.Mode != ring.FencePromoting:
 			return nil, errors.New("a newer 'kring restore --follow' has taken over this standby")
+		case time.Since(heard) > deadAfter:
+			o.Say("the promotion no longer runs, so the applier continues")
+			return s, nil
 		case !said:
-			o.Say("a promotion has begun: the follower waits for its end")
+			o.Say("a promotion has begun: the applier waits for its end")
 			said = true
 		}
 		if !f.pause(ctx, err) {
@@ -126,15 +137,23 @@ func awaitTurn(ctx context.Context, c Cluster, o Options) (*kringv1.FenceState, 
 
 // follow applies the cuts as they come, until ctx ends or the hold is lost.
 func (a *applier) follow(ctx context.Context) error {
-	a.update(func(p *kringv1.StandbyProgress) { p.Target = backup.TargetName(a.Target) })
+	a.update(func(p *progress) { p.Target = backup.TargetName(a.Target) })
 	a.Say("this cluster is a standby, and follows " + a.Target)
 	ctx, stop := a.keepReporting(ctx)
 	defer stop()
+	defer a.endLoad()
 	for f := (failures{say: a.Say}); ; {
 		problem, err := a.catchUp(ctx)
-		if errors.Is(err, errReplaced) {
+		switch {
+		case errors.Is(err, errReplaced):
 			return err
+		case errors.Is(err, errWritten):
+			a.noteProblem(err)
+			return errors.Join(err, a.report(ctx, false))
+		case errors.Is(err, backup.ErrOlder):
+			err = fmt.Errorf("%w\nThe standby keeps its keys. Check TARGET, or start the continuous backup at the source", err)
 		}
+		f.idle = time.Since(a.changed) > idleAfter
 		if problem != nil {
 			problem = fmt.Errorf("%w; after 'kring backup verify', the continuous backup begins again with a backup", problem)
 		}
@@ -150,6 +169,7 @@ type failures struct {
 	say  func(string)
 	wait time.Duration // after the last failure; 0: the last round has succeeded
 	said time.Time
+	idle bool // the next round can wait longer
 }
 
 // pause waits for the next round after one that has ended with err, which may be nil. It returns false if ctx has ended.
@@ -166,6 +186,9 @@ func (f *failures) pause(ctx context.Context, err error) bool {
 			f.said = time.Now()
 			f.say(fmt.Sprintf("warning: the standby cannot advance now, and tries again: %v", err))
 		}
+	}
+	if f.idle && err == nil {
+		return backoff.Pause(ctx, idlePollEvery)
 	}
 	return backoff.Pause(ctx, max(f.wait, pollEvery))
 }

@@ -18,9 +18,6 @@ import (
 // reportEvery is how often a holder shows the coordinators that it runs.
 const reportEvery = 2 * time.Second
 
-// errLost means that the coordinators no longer trust the progress; see StandbyNote.lost.
-var errLost = errors.New("a recovery of this cluster may have dropped writes")
-
 // hold is the right of this process to write into a standby, and the progress that it has made. It is safe for concurrent use.
 type hold struct {
 	cluster Cluster
@@ -86,11 +83,18 @@ func (h *hold) adopt(s *kringv1.FenceState) error {
 	return nil
 }
 
-// look returns a copy of the progress, and whether the coordinators doubt it.
-func (h *hold) look() (p *kringv1.StandbyProgress, lost bool) {
+// look returns a copy of the progress.
+func (h *hold) look() *kringv1.StandbyProgress {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return proto.CloneOf(h.progress), h.state.GetStandby().GetLost()
+	return proto.CloneOf(h.progress)
+}
+
+// known returns the coordinators' last answer, which must not be modified.
+func (h *hold) known() *kringv1.FenceState {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.state
 }
 
 // update changes the progress. A later report carries the change.
@@ -100,25 +104,29 @@ func (h *hold) update(change func(*kringv1.StandbyProgress)) {
 	change(h.progress)
 }
 
-// report returns when the coordinators have the progress. beginsLoad is as in NoteStandbyRequest.
-func (h *hold) report(ctx context.Context, beginsLoad bool) error {
+// report returns when the coordinators have the progress. checked says that it takes account of all recoveries.
+func (h *hold) report(ctx context.Context, checked bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.progress.Report++
-	s, err := h.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: h.progress, BeginsLoad: beginsLoad})
+	p := proto.CloneOf(h.progress)
+	if !keepsRecord(h.state) {
+		p.TokensStale = false
+	}
+	s, err := h.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: p, BeginsLoad: checked})
 	if err != nil {
 		return err
 	}
 	return h.adopt(s)
 }
 
-// copyTokens replaces the tokens that came from the source. list may be nil.
-func (h *hold) copyTokens(ctx context.Context, list *kringv1.AccessList) error {
-	if list == nil {
-		return nil
-	}
+// sendTokens replaces the tokens that came from the source.
+func (h *hold) sendTokens(ctx context.Context, list *kringv1.AccessList) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if !keepsRecord(h.state) {
+		list = &kringv1.AccessList{Tokens: list.GetTokens()}
+	}
 	s, err := h.cluster.ChangeFence(ctx, &kringv1.ChangeFenceRequest{Number: fenceOf(h.state).Number, Tokens: list})
 	if err != nil {
 		return err

@@ -2,9 +2,11 @@ package standby
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,57 +15,112 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// versionRoom is how far the versions of a standby begin above those of its source. With 10,000 writes a second to one partition,
-// the source needs more than a year for half of that. Versions stay below the 2^53 of JSON readers for 8,000 switches.
-const versionRoom = 1 << 40
+const (
+	// versionRoom is how far the versions of a standby begin above those of its source, at least. With 10,000 writes a second to one
+	// partition, the source needs more than a year for half of that.
+	versionRoom = 1 << 40
+	loadParts   = 16 // after each, a load notes its progress
+	// futureSlack is how far a moment may lie in the future before the source's clock counts as wrong.
+	futureSlack = time.Minute
+)
+
+var errNoRecord = errors.New("this standby has keys, but a recovery has lost the record of their source and moment, so the applier deletes " +
+	"none: start a new standby, or promote this one with --abandon")
+
+// loading is a load that this process can continue.
+type loading struct {
+	*backup.Base
+	walk   backup.Walk
+	before []uint64 // the positions of the standby when the load began; nil: it had no keys
+}
 
 // load gives the keys the state of a backup. It writes all keys of the backup, and then deletes those that it has not written.
-func (a *applier) load(ctx context.Context) error {
-	p, lost := a.look()
-	base, err := a.source.Base(ctx, time.UnixMilli(p.GetLoad().GetBackupUnixMillis()))
+// cause is why the segments cannot bring the keys to the newest cut; nil: the keys are not those of a cut.
+func (a *applier) load(ctx context.Context, cause error) error {
+	if a.loading == nil || a.look().GetLoad() == nil {
+		a.endLoad()
+		if err := a.openLoad(ctx, cause); err != nil {
+			a.endLoad()
+			return err
+		}
+	}
+	l := a.loading
+	a.Say(fmt.Sprintf("loading the backup of %s, after %d of %d partitions", backup.Stamp(l.Backup), a.look().GetLoad().GetDone(), l.Partitions))
+	err := a.copyTokens(ctx, l.Tokens)
+	if err == nil {
+		err = a.writeBackup(ctx)
+	}
+	if err == nil && l.before != nil {
+		err = a.deleteSurplus(ctx)
+	}
+	if err == nil {
+		err = a.noteLoad(ctx, func(p *progress) {
+			p.Load, p.Applied, p.MomentUnixMillis, p.TokensStale = nil, l.Place, l.Moment.UnixMilli(), l.TokensStale
+		})
+	}
+	if err == nil || errors.Is(err, backup.ErrDamaged) || errors.Is(err, fs.ErrNotExist) { // a newer backup may have replaced it
+		a.endLoad()
+	}
+	if err != nil {
+		return err
+	}
+	if l.Tokens == nil {
+		a.Say("warning: the backup has no tokens. To copy them, give the continuous backup the token of an administrator")
+	}
+	a.Say("the standby has loaded the backup, and now applies the changes of every second")
+	return nil
+}
+
+func (a *applier) endLoad() {
+	if a.loading == nil {
+		return
+	}
+	if err := a.loading.Close(); err != nil {
+		a.Say(fmt.Sprintf("cannot close a temporary file: %v", err))
+	}
+	a.loading = nil
+}
+
+// noteLoad commits a change of the progress during a load, which may have written to every partition.
+func (a *applier) noteLoad(ctx context.Context, change func(*progress)) error {
+	moment := min(a.look().GetMomentUnixMillis(), a.loading.Moment.UnixMilli())
+	a.proof.least = moment
+	return a.stampAll(ctx, moment, change)
+}
+
+// openLoad chooses a state of the source that is not older than any key. It resumes a first load of that, or begins a load.
+func (a *applier) openLoad(ctx context.Context, cause error) error {
+	p := a.look()
+	var wanted time.Time
+	if p.GetLoad().GetFirst() {
+		wanted = time.UnixMilli(p.GetLoad().GetBackupUnixMillis())
+	}
+	base, err := a.source.Base(ctx, wanted, time.Time{})
 	if err == nil {
 		err = checkSource(base, a.id, p, a.Target)
 	}
 	if err != nil {
 		return err
 	}
-	walk, err := base.Open(ctx)
-	if err != nil {
-		return err
-	}
-	load := p.GetLoad()
-	if lost || a.reload || load.GetBackupUnixMillis() != base.Moment.UnixMilli() || !load.GetFirst() && a.before == nil {
-		if load, err = a.beginLoad(ctx, base, walk); err != nil {
+	least := time.UnixMilli(max(a.proof.least, p.GetMomentUnixMillis()))
+	wrongClock := time.Until(least) > futureSlack && base.Place.GetFolder() > p.GetApplied().GetFolder() // folders sort by their beginning
+	if base.Moment.Before(least) && !wrongClock {
+		if base, err = a.source.Base(ctx, time.Time{}, least); err != nil {
 			return err
 		}
 	}
-	if err := a.report(ctx, false); err != nil { // the report of beginLoad may have failed
+	a.loading = &loading{Base: base}
+	if err := checkSource(base, a.id, p, a.Target); err != nil {
 		return err
 	}
-	a.Say(fmt.Sprintf("loading the backup of %s, after %d of %d partitions", backup.Stamp(base.Moment), load.GetDone(), base.Partitions))
-	err = a.writeBackup(ctx, walk, int(load.GetDone()), base.Partitions)
-	if err == nil && !load.GetFirst() {
-		err = a.deleteSurplus(ctx)
-	}
-	if err == nil {
-		err = a.copyTokens(ctx, base.Tokens)
-	}
-	if err != nil {
+	if a.loading.walk, err = base.Open(ctx); err != nil || base.Backup.Equal(wanted) {
 		return err
 	}
-	a.before = nil
-	a.update(func(p *kringv1.StandbyProgress) {
-		p.Load, p.Applied, p.MomentUnixMillis = nil, base.Place, base.Moment.UnixMilli()
-	})
-	if base.Tokens == nil {
-		a.Say("warning: the backup has no tokens. To copy them, give the continuous backup the token of an administrator")
-	}
-	a.Say("the standby has loaded the backup, and now applies the changes of every second")
-	return a.report(ctx, false)
+	return a.beginLoad(ctx, cause)
 }
 
 // checkSource returns an error unless a standby with this ID and progress may follow a backup.
-func checkSource(base *backup.Base, id string, p *kringv1.StandbyProgress, target string) error {
+func checkSource(base *backup.Base, id string, p *progress, target string) error {
 	switch source := p.GetSource(); {
 	case base.Cluster == id:
 		return fmt.Errorf("%s has the backups of this very cluster: give the gateways of the standby in --addr", target)
@@ -75,56 +132,95 @@ func checkSource(base *backup.Base, id string, p *kringv1.StandbyProgress, targe
 }
 
 // beginLoad does everything before the first write of a load.
-func (a *applier) beginLoad(ctx context.Context, base *backup.Base, walk backup.Walk) (*kringv1.StandbyProgress_Load, error) {
-	p, _ := a.look()
-	if p.GetApplied() != nil { // a damaged backup must not cost the state that the standby has
-		err := a.eachPartition(ctx, "checking the backup", 0, base.Partitions, func(int) {}, func(ctx context.Context, id int) error {
-			return walk(ctx, id, func(*record) error { return nil })
+func (a *applier) beginLoad(ctx context.Context, cause error) error {
+	l, first := a.loading, a.look().GetSource() == ""
+	var err error
+	if first {
+		if err = checkEmpty(ctx, a.cluster); errors.Is(err, errHasKeys) {
+			err = errNoRecord
+		}
+	} else { // a damaged backup must not cost the keys that the standby has
+		err = a.eachPartition(ctx, "checking the backup", 0, l.Partitions, l.Partitions, func(ctx context.Context, id int) error {
+			return l.walk(ctx, id, func(*record) error { return nil })
 		})
-		if err != nil {
-			return nil, err
-		}
 	}
-	if _, err := a.fence(ctx); err != nil {
-		return nil, err
-	}
-	a.highest = max(a.highest, base.Highest)
-	before, err := a.positions(ctx)
-	if err == nil && slices.Min(before) < a.highest+versionRoom/2 {
-		if err := backup.RaiseVersions(ctx, a.cluster, a.Common, a.highest+versionRoom, a.Timeout); err != nil {
-			return nil, fmt.Errorf("cannot raise the versions, which needs all nodes: %w", err)
-		}
-		before, err = a.positions(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	first := p.GetSource() == ""
-	a.update(func(p *kringv1.StandbyProgress) {
-		p.Source, p.Applied, p.Applying, p.LowestVersion, p.SourceReadOnly = base.Cluster, nil, nil, slices.Min(before), false
-		p.Load = &kringv1.StandbyProgress_Load{BackupUnixMillis: base.Moment.UnixMilli(), Partitions: uint32(base.Partitions), First: first}
-		p.Problem = ""
-	})
-	a.before, a.reload = before, false
-	return &kringv1.StandbyProgress_Load{First: first}, a.report(ctx, true)
-}
-
-// writeBackup writes the keys of the backup's partitions from one on.
-func (a *applier) writeBackup(ctx context.Context, walk backup.Walk, from, partitions int) error {
-	fence, err := a.fence(ctx)
 	if err != nil {
 		return err
 	}
-	noteDone := func(done int) {
-		a.update(func(p *kringv1.StandbyProgress) { p.Load.Done, p.Problem = uint32(done), "" })
+	before, err := a.raiseVersions(ctx)
+	if err != nil {
+		return err
 	}
-	return a.eachPartition(ctx, "loading the backup", from, partitions, noteDone, func(ctx context.Context, id int) error {
-		b := batcher{send: func(batch []*record) error { return a.send(ctx, fence, batch) }}
-		if err := walk(ctx, id, b.add); err != nil {
+	if !first {
+		l.before = before
+	}
+	if cause != nil {
+		a.Say(fmt.Sprintf("warning: %v. The standby loads the newest backup again", cause))
+	}
+	clear(a.proof.counted)
+	err = a.save(ctx, func(p *progress) {
+		p.Source, p.Applied, p.Applying, p.LowestVersion, p.SourceReadOnly = l.Cluster, nil, nil, slices.Min(before), false
+		p.Load = &kringv1.StandbyProgress_Load{BackupUnixMillis: l.Backup.UnixMilli(), Partitions: uint32(l.Partitions), First: first}
+	})
+	if err != nil {
+		return err
+	}
+	return a.noteLoad(ctx, func(*progress) {})
+}
+
+// raiseVersions keeps the versions of the standby far above those of the source. It returns the positions after that.
+func (a *applier) raiseVersions(ctx context.Context) ([]uint64, error) {
+	if _, err := a.fence(ctx); err != nil {
+		return nil, err
+	}
+	a.highest = max(a.highest, a.loading.Highest)
+	before, err := a.positions(ctx)
+	if err != nil || slices.Min(before) >= a.highest+versionRoom/2 {
+		return before, err
+	}
+	if err := backup.RaiseVersions(ctx, a.cluster, a.Common, a.highest+versionRoom, a.Timeout); err != nil {
+		return nil, fmt.Errorf("cannot raise the versions, which needs all nodes: %w", err)
+	}
+	if err := a.report(ctx, false); err != nil { // the coordinators count that as a recovery
+		return nil, err
+	}
+	if err := a.check(ctx); err != nil {
+		return nil, err
+	}
+	return a.positions(ctx)
+}
+
+// writeBackup writes the keys of the backup's partitions that are not done.
+func (a *applier) writeBackup(ctx context.Context) error {
+	l := a.loading
+	for from := int(a.look().GetLoad().GetDone()); from < l.Partitions; {
+		fence, err := a.fence(ctx)
+		if err != nil {
 			return err
 		}
-		return b.flush()
-	})
+		to := min(from+max(l.Partitions/loadParts, 2*a.Parallel), l.Partitions)
+		err = a.eachPartition(ctx, "loading the backup", from, to, l.Partitions, func(ctx context.Context, id int) error {
+			b := batcher{send: func(batch []*record) error { return a.send(ctx, fence, batch) }}
+			err := l.walk(ctx, id, func(r *record) error {
+				if staysBehind(r) {
+					return nil
+				}
+				return b.add(r)
+			})
+			if err != nil {
+				return err
+			}
+			return b.flush()
+		})
+		if err == nil {
+			err = a.noteLoad(ctx, func(p *progress) { p.Load.Done = uint32(to) })
+		}
+		if err != nil {
+			return err
+		}
+		from = to
+	}
+	return nil
 }
 
 // deleteSurplus deletes the keys whose versions are from before the load. So it needs no list of the backup's keys, and the standby may
@@ -138,9 +234,9 @@ func (a *applier) deleteSurplus(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return a.eachPartition(ctx, "deleting surplus keys", 0, len(now), func(int) {}, func(ctx context.Context, id int) error {
+	return a.eachPartition(ctx, "deleting surplus keys", 0, len(now), len(now), func(ctx context.Context, id int) error {
 		b := batcher{send: func(batch []*record) error { return a.send(ctx, fence, batch) }}
-		req := &kringv1.ReadPageRequest{ClusterId: a.id, Partition: uint32(id), Since: a.before[id], Until: now[id]}
+		req := &kringv1.ReadPageRequest{ClusterId: a.id, Partition: uint32(id), Since: a.loading.before[id], Until: now[id]}
 		for more := true; more; {
 			page, err := a.cluster.ReadPage(ctx, req)
 			if err == nil {
@@ -163,7 +259,7 @@ func addSurplus(b *batcher, page *kringv1.ReadPageResponse) error {
 		return err
 	}
 	for _, r := range keys.GetRecords() {
-		if r.GetKind() != kringv1.BackupRecord_KIND_UNCHANGED {
+		if r.GetKind() != kringv1.BackupRecord_KIND_UNCHANGED || staysBehind(r) {
 			continue
 		}
 		if err := b.add(&record{Key: r.GetKey(), Kind: kringv1.BackupRecord_KIND_DELETED}); err != nil {
@@ -173,28 +269,18 @@ func addSurplus(b *batcher, page *kringv1.ReadPageResponse) error {
 	return nil
 }
 
-// eachPartition calls do for the partitions from one on, for Parallel at a time. It passes noteDone the first one that is not done.
-func (a *applier) eachPartition(
-	ctx context.Context, phase string, from, partitions int, noteDone func(int), do func(context.Context, int) error,
-) error {
+// eachPartition calls do for the partitions from one up to another, for Parallel at a time.
+func (a *applier) eachPartition(ctx context.Context, phase string, from, to, total int, do func(context.Context, int) error) error {
 	group, running := errgroup.WithContext(ctx)
 	group.SetLimit(a.Parallel)
-	var mu sync.Mutex
-	finished, done := make([]bool, partitions), from
-	for id := from; id < partitions && running.Err() == nil; id++ {
+	var done atomic.Int64
+	for id := from; id < to && running.Err() == nil; id++ {
 		group.Go(func() error {
-			if err := do(running, id); err != nil {
-				return err
+			err := do(running, id)
+			if err == nil {
+				a.Progress(phase, int64(from)+done.Add(1), int64(total))
 			}
-			mu.Lock()
-			defer mu.Unlock()
-			finished[id] = true
-			for done < partitions && finished[done] {
-				done++
-			}
-			noteDone(done)
-			a.Progress(phase, int64(done), int64(partitions))
-			return nil
+			return err
 		})
 	}
 	if err := group.Wait(); err != nil {

@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -15,12 +18,14 @@ import (
 const (
 	promotionTries = 3               // each outlasts a failover
 	handBackWithin = 5 * time.Second // after a promotion has failed
+	// proofWithin is how long a promotion waits for a sign that its source is still read-only. Older releases give one every 15 s.
+	proofWithin = 20 * time.Second
 )
 
 // PromoteOptions are the options of Promote.
 type PromoteOptions struct {
 	Options
-	Lossless bool // fail unless the source was read-only at the last cut
+	Lossless bool // fail unless the source is provably read-only since the last cut
 	Abandon  bool // read nothing from the source, which may then be nil, and keep the keys as they are
 }
 
@@ -30,16 +35,18 @@ type Promoted struct {
 	Moment time.Time `json:"moment,omitzero"`
 	// Exact says that the keys had exactly the source's state of Moment. Only Abandon can prevent that.
 	Exact          bool     `json:"exact"`
-	SourceReadOnly bool     `json:"source_read_only"`  // at Moment, so it had acknowledged no other write
+	SourceReadOnly bool     `json:"source_read_only"`  // from Moment until the promotion, so it had acknowledged no other write
 	Problem        string   `json:"problem,omitempty"` // why later moments of the target are missing
 	Earlier        bool     `json:"earlier,omitempty"` // an earlier run has promoted the cluster
 	HasTokens      bool     `json:"has_tokens"`        // the backup had the source's tokens
 	Tokens         []string `json:"tokens,omitempty"`  // of the source that this cluster has
 	Clashing       []string `json:"tokens_not_copied,omitempty"`
+	// TokensStale says that nothing proves that Tokens are those of Moment.
+	TokensStale bool `json:"tokens_stale,omitempty"`
 }
 
 // Promote makes a standby a normal cluster, with the state of the newest cut in the target. It may be repeated. If it fails, the
-// follower continues.
+// applier continues.
 func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*Promoted, error) {
 	s, err := readState(ctx, c)
 	if err != nil {
@@ -53,15 +60,15 @@ func Promote(ctx context.Context, c Cluster, source Source, o PromoteOptions) (*
 		return nil, errors.New("this cluster is no standby: check --addr. 'kring restore TARGET --follow' makes an empty cluster one")
 	case !earlier:
 		if s, err = promote(ctx, c, s, source, o); err != nil {
-			return nil, fmt.Errorf("%w\nThe promotion is not complete. Run the command again", err)
+			return nil, fmt.Errorf("%w\nThe promotion is not complete. After that is mended, run the command again", err)
 		}
 	}
-	return describe(s.GetStandby(), earlier), awaitOpen(ctx, c, s)
+	return describe(s, earlier), awaitOpen(ctx, c, s)
 }
 
 func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Source, o PromoteOptions) (*kringv1.FenceState, error) {
-	if !o.Abandon { // a wrong argument must not stop the follower
-		base, err := source.Base(ctx, time.Time{})
+	if !o.Abandon { // a wrong argument must not stop the applier
+		base, err := source.Base(ctx, time.Time{}, time.Time{})
 		switch {
 		case err == nil:
 			err = checkSource(base, s.GetClusterId(), s.GetStandby().GetProgress(), o.Target)
@@ -73,7 +80,7 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 		}
 	}
 	h, err := takeHold(ctx, c, s, ring.FencePromoting)
-	for try := 1; errors.Is(err, errReplaced) && try < promotionTries; try++ { // the follower has changed the fence just then
+	for try := 1; errors.Is(err, errReplaced) && try < promotionTries; try++ { // the applier has changed the fence just then
 		if s, err = readState(ctx, c); err == nil {
 			h, err = takeHold(ctx, c, s, ring.FencePromoting)
 		}
@@ -81,53 +88,103 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 	if err != nil {
 		return nil, err
 	}
-	if !o.Abandon {
-		err = newApplier(h, source, o.Options).finish(ctx, o.Lossless)
-	}
+	a := newApplier(h, source, o.Options)
+	err = a.finish(ctx, o)
 	if err == nil {
 		_, err = h.fence(ctx)
 	}
 	if err == nil {
-		if s, err = h.leave(ctx, ring.FenceOpen, o.Abandon); err == nil {
+		if s, err = h.leave(ctx, ring.FenceOpen, o.Abandon || a.decided); err == nil {
 			return s, nil
 		}
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), handBackWithin)
 	defer cancel()
 	if _, failure := h.leave(last, ring.FenceStandby, false); failure != nil && !errors.Is(failure, errReplaced) {
-		o.Say(fmt.Sprintf("the follower waits until a promotion succeeds, because %v", failure))
+		o.Say(fmt.Sprintf("the applier continues only in %s, because %v", deadAfter, failure))
 	}
 	return nil, err
 }
 
-// finish applies the remaining cuts.
-func (a *applier) finish(parent context.Context, lossless bool) error {
+// finish applies the remaining cuts, and notes the promotion in the keys. No applier changes them after that.
+func (a *applier) finish(parent context.Context, o PromoteOptions) (err error) {
 	ctx, stop := a.keepReporting(parent)
 	defer stop()
-	problem, err := a.catchUp(ctx)
-	for try := 1; err != nil && ctx.Err() == nil && !errors.Is(err, errReplaced) && try < promotionTries; try++ {
-		a.Say(fmt.Sprintf("trying again: %v", err))
-		problem, err = a.catchUp(ctx)
+	defer a.endLoad()
+	if o.Abandon {
+		err = a.check(ctx)
+	} else {
+		err = a.catchUpLast(ctx, o.Lossless)
 	}
-	if errors.Is(err, backup.ErrDamaged) {
-		err = fmt.Errorf("%w\nIf that cannot be mended, --abandon promotes the cluster with the keys that it has", err)
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errWritten) {
 		return err
 	}
-	a.noteProblem(problem)
-	if p, _ := a.look(); lossless && (problem != nil || !p.GetSourceReadOnly()) {
-		return errors.Join(fmt.Errorf("the source may have writes after %s, the last moment that can be read: run 'kring readonly on' "+
-			"there, or omit --fail-on-gap", backup.Stamp(time.UnixMilli(p.GetMomentUnixMillis()))), problem)
+	p := a.look()
+	if p.SourceReadOnly = !o.Abandon && p.GetProblem() == "" && role.StillReadOnly(p, time.Now()); o.Lossless && !p.SourceReadOnly {
+		return notLossless(a.look())
 	}
+	if !a.decided {
+		if err := a.notePromotion(ctx, p, o.Abandon); err != nil {
+			return err
+		}
+	}
+	a.replace(p)
 	return a.report(ctx, false)
 }
 
-func describe(n *kringv1.StandbyNote, earlier bool) *Promoted {
+func (a *applier) notePromotion(ctx context.Context, p *progress, abandon bool) error {
+	if err := a.confirm(ctx); err != nil {
+		return err
+	}
+	err := a.writeRecord(ctx, p, true)
+	if err != nil && abandon { // the partition may take no writes
+		a.Say(fmt.Sprintf("the keys do not note the promotion, but the coordinators and the nodes will: %v", err))
+		return nil
+	}
+	return err
+}
+
+// catchUpLast is catchUp with some more tries. With lossless, it also waits for a new sign of life from a read-only source.
+func (a *applier) catchUpLast(ctx context.Context, lossless bool) error {
+	for failures, began := 0, time.Now(); ; {
+		problem, err := a.catchUp(ctx)
+		a.noteProblem(problem)
+		switch p := a.look(); {
+		case ctx.Err() != nil || errors.Is(err, errReplaced) || errors.Is(err, errWritten):
+			return cmp.Or(context.Cause(ctx), err)
+		case err != nil && failures+1 < promotionTries && !errors.Is(err, backup.ErrOlder):
+			failures++
+			a.Say(fmt.Sprintf("trying again: %v", err))
+		case err != nil:
+			return fmt.Errorf("%w\nIf that cannot be mended, --abandon promotes the cluster with the keys that it has", err)
+		case !lossless || problem != nil || !p.GetSourceReadOnly() || role.StillReadOnly(p, time.Now()) || time.Since(began) > proofWithin:
+			return nil
+		default:
+			backoff.Pause(ctx, pollEvery)
+		}
+	}
+}
+
+func notLossless(p *progress) error {
+	moment := backup.Stamp(time.UnixMilli(p.GetMomentUnixMillis()))
+	switch {
+	case p.GetProblem() != "":
+		return fmt.Errorf("the source may have writes after %s, the last moment that can be read: %s. To do without them, omit --fail-on-gap",
+			moment, p.GetProblem())
+	case p.GetSourceReadOnly():
+		return fmt.Errorf("the source was read-only at %s, but nothing shows that it still is: start its continuous backup, check the clocks "+
+			"of both regions, or omit --fail-on-gap", moment)
+	}
+	return fmt.Errorf("the source may have writes after %s, the last moment that can be read: run 'kring readonly on' there, or omit "+
+		"--fail-on-gap", moment)
+}
+
+func describe(s *kringv1.FenceState, earlier bool) *Promoted {
+	n := s.GetStandby()
 	p := n.GetProgress()
 	result := &Promoted{
 		Source: p.GetSource(), Problem: p.GetProblem(), Earlier: earlier, HasTokens: n.GetHasTokens(), Tokens: n.GetTokens(), Clashing: n.GetClashingTokens(),
-		Exact: !n.GetLost() && p.GetApplied() != nil && p.GetApplying() == nil,
+		Exact: role.AtCut(n), TokensStale: n.GetHasTokens() && (p.GetTokensStale() || p.GetApplied() == nil || !keepsRecord(s)),
 	}
 	if p.GetApplied() != nil {
 		result.Moment, result.SourceReadOnly = time.UnixMilli(p.GetMomentUnixMillis()).UTC(), result.Exact && p.GetSourceReadOnly()

@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -22,6 +24,8 @@ type Closed struct {
 	ReadOnly bool     `json:"read_only"`
 	Down     []string `json:"nodes_down,omitempty"` // they take no write before they know the fence
 	Saved    []string `json:"saved_in,omitempty"`   // targets of the continuous backups, which have the last write
+	// Behind has the targets whose continuous backups have not saved that the cluster takes writes again.
+	Behind []string `json:"not_saved_in,omitempty"`
 }
 
 // Close stops the writes of clients. It returns nil only when every node refuses them, all earlier ones have ended, and each continuous
@@ -35,7 +39,11 @@ func Close(ctx context.Context, c Cluster, patience time.Duration) (*Closed, err
 	if err != nil {
 		return nil, err
 	}
-	saved, err := awaitSaved(ctx, c, fenceOf(s).Number, patience)
+	saved, behind, err := awaitBackups(ctx, c, patience, func(n *kringv1.StreamNote) bool { return n.GetReadOnlyFence() == fenceOf(s).Number })
+	if err == nil && len(behind) > 0 {
+		err = fmt.Errorf("the continuous backup into %s has not saved the last write within %s: start it with this release, or read its log. If "+
+			"it is no longer wanted, run 'kring backup --abandon-stream TARGET'", strings.Join(behind, ", "), patience)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThe cluster is read-only, but a standby may lack its last writes. Run the command again", err)
 	}
@@ -62,52 +70,76 @@ func closeFence(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kring
 	return s, down, nil
 }
 
-// awaitSaved returns the targets of all continuous backups, once each has a cut that was taken under a read-only fence.
-func awaitSaved(ctx context.Context, c Cluster, fence uint64, patience time.Duration) ([]string, error) {
-	for end := time.Now().Add(patience); ; {
+// awaitBackups waits for at most patience until the notes of all continuous backups are done. It returns the targets of those that are,
+// and of the others.
+func awaitBackups(ctx context.Context, c Cluster, patience time.Duration, done func(*kringv1.StreamNote) bool) (saved, behind []string, _ error) {
+	for end := time.Now().Add(patience); ; saved, behind = nil, nil {
 		notes, err := c.Note(ctx, new(kringv1.NoteBackupRequest))
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		expected := notes.GetStreams()
 		if len(expected) == 0 && notes.GetStreamUnixMillis() != 0 {
 			expected = []*kringv1.StreamNote{{}}
 		}
-		var saved, behind []string
 		for _, n := range expected {
-			name := cmp.Or(n.GetTarget().GetName(), "the target of an older release")
-			if n.GetReadOnlyFence() == fence {
+			if name := cmp.Or(n.GetTarget().GetName(), "the target of an older release"); done(n) {
 				saved = append(saved, name)
 			} else {
 				behind = append(behind, name)
 			}
 		}
-		switch {
-		case len(behind) == 0:
-			return saved, nil
-		case time.Now().After(end):
-			return nil, fmt.Errorf("the continuous backup into %s has not saved the last write within %s: start it with this release, or read "+
-				"its log. If it is no longer wanted, run 'kring backup --abandon-stream TARGET'", strings.Join(behind, ", "), patience)
-		case !backoff.Pause(ctx, savedPoll):
-			return nil, context.Cause(ctx)
+		if len(behind) == 0 || time.Now().After(end) {
+			return saved, behind, nil
+		}
+		if !backoff.Pause(ctx, savedPoll) {
+			return nil, nil, context.Cause(ctx)
 		}
 	}
 }
 
-// Open allows the writes of clients again. It returns when all nodes that are up know that.
-func Open(ctx context.Context, c Cluster) error {
+// Open allows the writes of clients again. It returns when all nodes that are up know that. Before that, it waits until no standby
+// takes the cluster for read-only any more: see role.ReadOnlyLasts.
+func Open(ctx context.Context, c Cluster) (*Closed, error) {
 	s, err := readState(ctx, c)
+	result := new(Closed)
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case fenceOf(s).Standby():
-		return errIsStandby
+		return nil, errIsStandby
 	case fenceOf(s).Closed():
-		if s, err = change(ctx, c, changeTo(s, ring.FenceOpen, 0)); err != nil {
-			return err
+		if s, result.Behind, err = withdraw(ctx, c, s); err == nil {
+			s, err = change(ctx, c, changeTo(s, ring.FenceOpen, 0))
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
-	return awaitOpen(ctx, c, s)
+	return result, awaitOpen(ctx, c, s)
+}
+
+// withdraw ends the cuts that call the cluster read-only, and waits until their lease is over. It returns the targets in which such a
+// cut may still be the last one. Below role.RecordLevel, it only does the latter.
+func withdraw(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kringv1.FenceState, behind []string, err error) {
+	if !keepsRecord(s) {
+		_, behind, err = awaitBackups(ctx, c, 0, func(n *kringv1.StreamNote) bool { return n.GetReadOnlyFence() != fenceOf(s).Number })
+		return s, behind, err
+	}
+	if s, err = change(ctx, c, changeTo(s, ring.FenceClosing, 0)); err != nil {
+		return nil, nil, err
+	}
+	// A cut needs all partitions. So if one does not serve, none follows, and the cluster may open when the lease has run out.
+	limited, cancel := context.WithTimeout(ctx, role.ReadOnlyOutlasts)
+	defer cancel()
+	since := int64(math.MaxInt64)
+	if _, err := c.AwaitFence(limited, fenceOf(s).Number); err == nil {
+		if at, err := c.Positions(limited, false); err == nil {
+			since = at.GetUnixMillis()
+		}
+	}
+	_, behind, err = awaitBackups(ctx, c, role.ReadOnlyOutlasts, func(n *kringv1.StreamNote) bool { return n.GetSavedUnixMillis() > since })
+	return s, behind, err
 }
 
 func awaitOpen(ctx context.Context, c Cluster, s *kringv1.FenceState) error {

@@ -1,7 +1,8 @@
 // Package standby makes a cluster follow the continuous backup of another one, promotes it, and makes a cluster read-only.
 //
-// The coordinators keep the fence, which says who may write, and the standby's progress. So this package keeps no state of its own,
-// and a command may be killed at any time. docs/internals/standby.md has the invariants.
+// The coordinators keep the fence, which says who may write. The record of what a standby has lies among its keys, and the coordinators
+// have a copy. So this package keeps no state of its own, and a command may be killed at any time. docs/internals/standby.md has the
+// invariants.
 package standby
 
 import (
@@ -21,12 +22,13 @@ type Cluster interface {
 	ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error)
 	NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error)
 	AwaitFence(ctx context.Context, number uint64) (down []string, err error)
+	ReadRecord(ctx context.Context, number uint64) ([]*kringv1.BackupRecord, error)
 	ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error
 }
 
 // Source is a continuous backup. *backup.Tail implements it.
 type Source interface {
-	Base(ctx context.Context, wanted time.Time) (*backup.Base, error)
+	Base(ctx context.Context, wanted, least time.Time) (*backup.Base, error)
 	Follow(ctx context.Context, from backup.Reading, visit func(*backup.Step) error) (backup.End, error)
 }
 

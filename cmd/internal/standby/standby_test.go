@@ -2,299 +2,462 @@ package standby
 
 import (
 	"context"
-	"crypto/sha256"
-	"math/rand/v2"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/coordinator/state/statetest"
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// following runs a test with a standby that has caught up.
-func following(t *testing.T, test func(t *testing.T, m *model, s *source, kill, wait func() error)) {
-	synctest.Test(t, func(t *testing.T) {
-		m, s := newModel(t, 1), newSource(1)
-		kill, wait := startFollower(t, m, s)
-		keys := s.write()
+// pair is a source, and a standby that has caught up.
+type pair struct {
+	*world
+	source, standby  *site
+	target           *bucket
+	saving, applying *job
+}
+
+func following(t *testing.T, test func(*testing.T, *pair)) { followingAt(t, ring.NewestLevel, test) }
+
+func followingAt(t *testing.T, level uint32, test func(*testing.T, *pair)) {
+	inWorld(t, 1, func(w *world) {
+		p := &pair{world: w, source: w.newSite("source", 5, level), standby: w.newSite("standby", 3, level)}
+		p.target = p.source.target
+		p.source.setToken("shop", token("shop", "1"))
+		p.source.write()
+		p.saving = p.source.startBackup(backup.Retention{}, time.Hour, false)
 		settle()
-		require.Equal(t, keys, m.values())
-		test(t, m, s, kill, wait)
+		p.applying = p.standby.startApplier(p.target)
+		p.requireFollows()
+		test(w.t, p)
 	})
 }
 
-// TestPromotionYieldsOneCut fails any call, delays writes, kills followers and promotions, and leaves gaps.
-func TestPromotionYieldsOneCut(t *testing.T) {
-	for seed := range uint64(300) {
-		synctest.Test(t, func(t *testing.T) {
-			m, s, random := newModel(t, seed), newSource(seed), rand.New(rand.NewPCG(seed, 3))
-			kill, _ := startFollower(t, m, s)
-			synctest.Wait()
-			m.locked(func() { m.failing = 12 })
-			for range 20 {
-				s.write()
-				<-time.After(time.Duration(random.IntN(1500)) * time.Millisecond)
-				switch random.IntN(10) {
-				case 0:
-					s.gap()
-				case 1:
-					if err := kill(); err != nil {
-						t.Log(err)
-					}
-					fallthrough
-				case 2:
-					kill, _ = startFollower(t, m, s)
-				}
-			}
-			want := s.write()
-			result, err := Promote(t.Context(), m, s, PromoteOptions{Options: options()})
-			for tries := 0; err != nil; tries++ {
-				require.Less(t, tries, 1000, "seed %d: %v", seed, err)
-				result, err = Promote(t.Context(), m, s, PromoteOptions{Options: options()})
-			}
-			s.write()
-			settle()
-			for range 100 { // the late writes arrive
-				if _, err := readState(t.Context(), m); err != nil {
-					require.ErrorIs(t, err, errCut)
-				}
-			}
-			require.Equal(t, want, m.values(), "seed %d", seed)
-			m.locked(func() { require.Zero(t, m.unannounced, "seed %d", seed) })
-			require.True(t, result.Exact)
-			require.Equal(t, momentOf(len(s.cuts)-2), result.Moment)
-		})
-	}
+func settle() { pass(2 * maxPause) }
+
+func (p *pair) requireFollows() {
+	p.t.Helper()
+	p.source.write()
+	settle()
+	require.Equal(p.t, p.source.has(), p.standby.has())
 }
 
-func TestFollowersEndWithThePromotion(t *testing.T) {
-	following(t, func(t *testing.T, m *model, s *source, _, first func() error) {
-		_, second := startFollower(t, m, s)
-		require.ErrorContains(t, first(), "has taken over")
-		s.next(func(c *cut) { clear(c.keys) })
-		require.False(t, mustPromote(t, m, s).Earlier)
-		require.NoError(t, second())
-		s.write()
-		require.ErrorIs(t, Follow(t.Context(), m, s, options()), ErrPromoted, "although it is empty")
-		require.True(t, mustPromote(t, m, s).Earlier)
-		require.Empty(t, m.values())
+func (p *pair) mustPromote(o PromoteOptions) *Promoted {
+	p.t.Helper()
+	result, err := p.standby.promote(p.target, o)
+	require.NoError(p.t, err)
+	return result
+}
+
+func (p *pair) requireLoads(n int) {
+	p.t.Helper()
+	p.locked(func() { require.Equal(p.t, n, p.standby.loads) })
+}
+
+func (p *pair) problem() (text string) {
+	p.locked(func() { text = p.standby.state.Standby.GetProgress().GetProblem() })
+	return text
+}
+
+// gap makes the continuous backup begin a new period.
+func (p *pair) gap() {
+	p.locked(func() { p.source.setBack(p.source.logs, []int{0}, true) })
+	p.source.write()
+	settle()
+}
+
+func (p *pair) close() {
+	_, err := Close(p.t.Context(), &process{site: p.source}, time.Minute)
+	require.NoError(p.t, err)
+}
+
+func TestAppliersEndWithThePromotion(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		second := p.standby.startApplier(p.target)
+		require.ErrorContains(t, p.applying.wait(), "has taken over")
+		require.False(t, p.mustPromote(PromoteOptions{}).Earlier)
+		require.NoError(t, second.wait())
+		require.ErrorIs(t, p.standby.startApplier(p.target).wait(), ErrPromoted)
+		require.True(t, p.mustPromote(PromoteOptions{}).Earlier)
 	})
 }
 
 func TestWrongClusterOrTargetChangesNothing(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m, s := newModel(t, 1), newSource(1)
-		m.keys["own"] = stored{}
-		require.ErrorIs(t, Follow(t.Context(), m, s, options()), errHasKeys)
-		_, err := Promote(t.Context(), m, s, PromoteOptions{Options: options()})
-		require.ErrorContains(t, err, "no standby")
-		clear(m.keys)
-		s.id = "standby"
-		require.ErrorContains(t, Follow(t.Context(), m, s, options()), "this very cluster")
-		require.Zero(t, m.state.Table.Settings.Fence)
-	})
-	following(t, func(t *testing.T, m *model, s *source, _, _ func() error) {
-		other := newSource(2)
-		other.id = "other"
-		require.ErrorContains(t, Follow(t.Context(), m, other, options()), "follows cluster source")
-		_, err := Promote(t.Context(), m, other, PromoteOptions{Options: options()})
-		require.ErrorContains(t, err, "follows cluster source")
-		require.ErrorIs(t, Open(t.Context(), m), errIsStandby)
-		keys := s.write()
+	following(t, func(t *testing.T, p *pair) {
+		other := p.newSite("other", 1, ring.NewestLevel)
+		other.locked(func() { other.store(&record{Key: []byte("own")}) })
+		other.startBackup(backup.Retention{}, time.Hour, false)
 		settle()
-		require.Equal(t, keys, m.values())
+		require.ErrorIs(t, other.startApplier(p.target).wait(), errHasKeys)
+		require.ErrorContains(t, other.startApplier(other.target).wait(), "this very cluster")
+		_, err := other.promote(p.target, PromoteOptions{})
+		require.ErrorContains(t, err, "no standby")
+		p.locked(func() { require.Zero(t, other.fence()) })
+
+		require.ErrorContains(t, p.standby.startApplier(other.target).wait(), "follows cluster source")
+		_, err = p.standby.promote(other.target, PromoteOptions{})
+		require.ErrorContains(t, err, "follows cluster source")
+		_, err = Open(t.Context(), &process{site: p.standby})
+		require.ErrorIs(t, err, errIsStandby)
+		p.requireFollows()
+
+		p.applying.kill()
+		keys := p.standby.has()
+		p.locked(func() { p.standby.replaceCoordinators(nil) })
+		_, err = p.standby.promote(other.target, PromoteOptions{})
+		require.ErrorContains(t, err, "follows cluster source", "the keys know their source")
+		require.Equal(t, keys, p.standby.has())
 	})
 }
 
 // racing is a cluster in which a client writes just before the fence holds.
-type racing struct{ *model }
+type racing struct{ *process }
 
 func (r racing) AwaitFence(ctx context.Context, number uint64) ([]string, error) {
-	r.keys["late"] = stored{}
-	return r.model.AwaitFence(ctx, number)
+	r.locked(func() { r.store(&record{Key: []byte("late")}) })
+	return r.process.AwaitFence(ctx, number)
 }
 
 func TestKeyThatArrivesWhileTheFenceClosesStays(t *testing.T) {
-	m := newModel(t, 1)
-	require.ErrorIs(t, Follow(t.Context(), racing{m}, newSource(1), options()), errHasKeys)
-	require.False(t, m.obeyed.Closed())
+	following(t, func(t *testing.T, p *pair) {
+		c := racing{&process{site: p.newSite("new", 1, ring.NewestLevel)}}
+		source, o := c.options("applier", p.target)
+		require.ErrorIs(t, Follow(t.Context(), c, source, o), errHasKeys)
+		require.False(t, c.obeyed.Closed())
+	})
 }
 
-func TestLosslessPromotionNeedsAReadOnlySource(t *testing.T) {
-	following(t, func(t *testing.T, m *model, s *source, _, wait func() error) {
-		o := PromoteOptions{Options: options(), Lossless: true}
-		_, err := Promote(t.Context(), m, s, o)
+func TestLosslessPromotionNeedsASourceThatIsStillReadOnly(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		lossless := PromoteOptions{Lossless: true}
+		_, err := p.standby.promote(p.target, lossless)
 		require.ErrorContains(t, err, "kring readonly on")
-		keys := s.next(func(c *cut) { c.readOnly = true })
-		settle()
-		require.Equal(t, keys, m.values(), "the follower continues")
-		result, err := Promote(t.Context(), m, s, o)
+		p.requireFollows()
+
+		p.close()
+		p.saving.kill()
+		opened, err := Open(t.Context(), &process{site: p.source})
 		require.NoError(t, err)
-		require.True(t, result.SourceReadOnly)
-		require.NoError(t, wait())
-	})
-}
+		require.Equal(t, []string{p.target.name}, opened.Behind)
+		p.source.write()
+		_, err = p.standby.promote(p.target, lossless)
+		require.ErrorContains(t, err, "nothing shows that it still is: start its continuous backup")
 
-func TestTargetThatIsDown(t *testing.T) {
-	following(t, func(t *testing.T, m *model, s *source, kill, _ func() error) {
-		s.locked(func() { s.down = true })
-		settle()
-		m.locked(func() { require.Equal(t, errCut.Error(), m.state.Standby.GetProgress().GetProblem()) })
-		require.NoError(t, kill())
-		startFollower(t, m, s)
-		settle()
-		s.locked(func() { s.down = false })
-		keys := s.write()
-		settle()
-		require.Equal(t, keys, m.values())
-		m.locked(func() { require.Empty(t, m.state.Standby.GetProgress().GetProblem()) })
-	})
-}
-
-func TestDamagedBackupAfterAGapCostsNoState(t *testing.T) {
-	following(t, func(t *testing.T, m *model, s *source, kill, _ func() error) {
-		require.NoError(t, kill())
-		keys := m.values()
-		s.gap()
-		s.damaged = true
-		_, err := Promote(t.Context(), m, s, PromoteOptions{Options: options()})
-		require.ErrorIs(t, err, backup.ErrDamaged)
-		result, err := Promote(t.Context(), m, nil, PromoteOptions{Options: options(), Abandon: true})
+		p.source.startBackup(backup.Retention{}, time.Hour, false)
+		p.close()
+		began := time.Now()
+		opened, err = Open(t.Context(), &process{site: p.source})
 		require.NoError(t, err)
-		require.True(t, result.Exact)
-		require.Equal(t, keys, m.values())
-	})
-}
+		require.Empty(t, opened.Behind)
+		require.Less(t, time.Since(began), role.ReadOnlyLasts, "a running backup ends the lease early")
+		_, err = p.standby.promote(p.target, lossless)
+		require.ErrorContains(t, err, "kring readonly on")
 
-func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
-	following(t, func(t *testing.T, m *model, _ *source, kill, _ func() error) {
-		require.NoError(t, kill())
-		s, err := readState(t.Context(), m)
-		require.NoError(t, err)
-		h, err := takeHold(t.Context(), m, s, ring.FencePromoting)
-		require.NoError(t, err)
-		old, _ := h.look()
-		h.update(func(p *kringv1.StandbyProgress) { p.Applying = &backup.Place{Segments: 9} })
-		require.NoError(t, h.report(t.Context(), false))
-		_, err = m.NoteStandby(t.Context(), &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: old}) // it arrives late
-		require.NoError(t, err)
-		_, err = h.leave(t.Context(), ring.FenceOpen, false)
-		require.ErrorContains(t, err, "not those of one moment")
-		result, err := Promote(t.Context(), m, nil, PromoteOptions{Options: options(), Abandon: true})
-		require.NoError(t, err)
-		require.False(t, result.Exact)
-	})
-}
-
-func TestRecoveryOfTheStandbyCausesALoad(t *testing.T) {
-	following(t, func(t *testing.T, m *model, s *source, _, _ func() error) {
-		keys := m.values()
-		m.locked(func() {
-			clear(m.keys)
-			scribe := statetest.New(t)
-			scribe.State, scribe.Index = m.state, m.index
-			p := m.state.Table.Partitions[0]
-			var lost []ring.NodeID
-			for _, r := range p.InSync {
-				lost = append(lost, r.Node)
-			}
-			scribe.Must(statetest.RegisterCommand(m.state.Table.Settings.ClusterID, statetest.Member(9)))
-			scribe.Mark(1, ring.MemberDown, lost...)
-			chosen := ringpb.ToMember(statetest.Member(9))
-			m.state, m.index = scribe.State, scribe.Index
-			require.NoError(t, m.apply(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_RecoverPartitions{
-				RecoverPartitions: &kringv1.RecoverPartitionsCommand{Items: []*kringv1.RecoverPartitionsCommand_Item{
-					{ExpectedEpoch: uint64(m.state.Table.Partitions[0].Epoch), Chosen: ringpb.FromReplica(chosen.Replica())},
-				}},
-			}}))
-			require.True(t, m.state.Standby.GetLost())
-		})
-		mustPromote(t, m, s)
-		require.Equal(t, keys, m.values())
-	})
-}
-
-func TestNoVersionOfTheSourceMatches(t *testing.T) {
-	following(t, func(t *testing.T, m *model, s *source, _, _ func() error) {
-		for _, highest := range []uint64{100, versionRoom + ring.OverrideGap} {
-			keys := s.next(func(c *cut) { c.highest = highest })
-			settle()
-			require.Equal(t, keys, m.values())
-			m.locked(func() {
-				for _, key := range m.keys {
-					require.Greater(t, key.version, highest+ring.OverrideGap)
-				}
-			})
-		}
-	})
-}
-
-func TestRestartRepeatsNoLoadAndMessagesStayBehind(t *testing.T) {
-	following(t, func(t *testing.T, m *model, s *source, kill, _ func() error) {
-		require.NoError(t, kill())
-		writes := m.writes
-		startFollower(t, m, s)
-		settle()
-		m.locked(func() { require.Equal(t, writes, m.writes) })
-		s.next(func(c *cut) { c.keys[ownkeys.Messages+"m"] = "" })
-		settle()
-		require.NotContains(t, m.values(), ownkeys.Messages+"m")
-	})
-}
-
-func token(name, secret string) *kringv1.Token {
-	hash := sha256.Sum256([]byte(secret))
-	return &kringv1.Token{Name: name, Hash: hash[:], Admin: true}
-}
-
-func TestTokensFollowAndOwnOnesStay(t *testing.T) {
-	following(t, func(t *testing.T, m *model, s *source, _, _ func() error) {
-		own := func(name string, token *kringv1.Token) {
-			m.locked(func() { require.NoError(t, m.apply(state.SetToken(name, token))) })
-		}
-		has := func(tokens ...*kringv1.Token) {
-			s.next(func(c *cut) { c.tokens = &kringv1.AccessList{Tokens: tokens} })
-			settle()
-		}
-		own("root", token("root", "own"))
-		own("anonymous", nil)
-		has(&kringv1.Token{Name: "anonymous", Admin: true}, token("alias", "own"), token("old", "1"), token("root", "2"), token("shop", "3"))
-		require.Equal(t, []string{"old", "root", "shop"}, m.tokens())
-		own("shop", token("shop", "changed here"))
-		has(token("new", "4"), token("root", "2"))
-		require.Equal(t, []string{"new", "root", "shop"}, m.tokens())
-		result := mustPromote(t, m, s)
-		require.Equal(t, [2][]string{{"new"}, {"root"}}, [2][]string{result.Tokens, result.Clashing})
-		require.Equal(t, token("root", "own").GetHash(), m.state.Access.GetTokens()[1].GetHash())
-		_, err := m.ChangeFence(t.Context(), &kringv1.ChangeFenceRequest{Number: m.obeyed.Number, Tokens: new(kringv1.AccessList)})
-		require.NoError(t, err)
-		require.Len(t, m.tokens(), 3, "the promotion has ended that")
+		p.close()
+		pass(time.Minute)
+		require.True(t, p.mustPromote(lossless).SourceReadOnly)
+		require.Equal(t, p.source.has(), p.standby.has())
+		require.NoError(t, p.applying.wait())
 	})
 }
 
 func TestReadOnlyWaitsForEveryContinuousBackup(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		m := newModel(t, 1)
-		a, b := &kringv1.StreamNote{Target: &kringv1.StreamTarget{Name: "a"}}, &kringv1.StreamNote{Target: &kringv1.StreamTarget{Name: "b"}}
-		m.notes = &kringv1.BackupNotes{Streams: []*kringv1.StreamNote{a, b}}
-		_, err := Close(t.Context(), m, time.Minute)
-		require.ErrorContains(t, err, "into a, b has not saved")
-		a.ReadOnlyFence = m.state.Table.Settings.Fence.Number
-		b.ReadOnlyFence = a.ReadOnlyFence
-		closed, err := Close(t.Context(), m, time.Minute)
+	following(t, func(t *testing.T, p *pair) {
+		c := &process{site: p.source}
+		p.close()
+		p.saving.kill()
+		_, err := Open(t.Context(), c)
 		require.NoError(t, err)
-		require.Equal(t, []string{"a", "b"}, closed.Saved)
-		require.NoError(t, Open(t.Context(), m))
-		require.False(t, m.obeyed.Closed())
-		_, err = Close(t.Context(), m, time.Minute)
-		require.ErrorContains(t, err, "has not saved", "the cuts of an earlier fence prove nothing")
+		_, err = Close(t.Context(), c, time.Minute)
+		require.ErrorContains(t, err, "into source-target has not saved", "the cuts of an earlier fence prove nothing")
+	})
+}
+
+func TestTargetThatIsDown(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		p.target.change(func() { p.target.down = true })
+		settle()
+		require.Equal(t, errCut.Error(), p.problem())
+		p.applying.kill()
+		p.standby.startApplier(p.target)
+		settle()
+		p.target.change(func() { p.target.down = false })
+		p.requireFollows()
+		require.Empty(t, p.problem())
+	})
+}
+
+func TestDamagedBackupAfterAGapCostsNoState(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		p.applying.kill()
+		keys := p.standby.has()
+		p.gap()
+		damaged := p.target.copy()
+		for name, file := range damaged.files {
+			if strings.HasPrefix(name, "data-") {
+				damaged.files[name] = slices.Concat([]byte{^file[0]}, file[1:])
+			}
+		}
+		_, err := p.standby.promote(damaged, PromoteOptions{})
+		require.ErrorIs(t, err, backup.ErrDamaged)
+		require.ErrorContains(t, err, "--abandon")
+		require.True(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
+		require.Equal(t, keys, p.standby.has())
+	})
+}
+
+func TestOlderCopyOfTheTargetCostsNoKey(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		older := p.target.copy()
+		p.gap()
+		p.requireFollows()
+		p.applying.kill()
+		keys := p.standby.has()
+		p.locked(func() { p.standby.replaceCoordinators(nil) })
+		_, err := p.standby.promote(older, PromoteOptions{})
+		require.ErrorIs(t, err, backup.ErrOlder)
+		require.True(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
+		require.Equal(t, keys, p.standby.has())
+	})
+}
+
+func TestRecoveriesCauseALoadOnlyIfKeysAreLost(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		var disks []partitionLog
+		p.locked(func() {
+			disks = slices.Clone(p.standby.logs)
+			p.standby.replaceCoordinators(nil)
+			p.standby.restart()
+		})
+		for range 5 {
+			p.requireFollows()
+		}
+		p.requireLoads(1)
+		p.locked(func() { p.standby.setBack(disks, []int{0, 1, 2}, false) })
+		settle()
+		p.requireFollows()
+		p.requireLoads(1)
+		p.locked(func() {
+			other := (int(ring.PartitionOf([]byte(recordKey), 3)) + 1) % 3
+			p.standby.setBack(disks, []int{other}, false)
+		})
+		p.requireFollows()
+		p.requireLoads(2)
+		require.Contains(t, p.said(), "has gone back in time")
+	})
+}
+
+func TestKeysOutvoteCoordinatorsThatHaveForgottenThePromotion(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		var saved []byte
+		var err error
+		p.locked(func() { saved, err = state.Encode(p.standby.state) })
+		require.NoError(t, err)
+		p.mustPromote(PromoteOptions{})
+		p.standby.write()
+		keys := p.standby.has()
+		p.locked(func() { p.standby.state, err = state.Decode(saved) })
+		require.NoError(t, err)
+		p.gap()
+		require.ErrorIs(t, p.standby.startApplier(p.target).wait(), errWritten)
+		p.mustPromote(PromoteOptions{})
+		require.Equal(t, keys, p.standby.has())
+		p.standby.write()
+	})
+}
+
+func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		p.applying.kill()
+		c := &process{site: p.standby}
+		s, err := readState(t.Context(), c)
+		require.NoError(t, err)
+		h, err := takeHold(t.Context(), c, s, ring.FencePromoting)
+		require.NoError(t, err)
+		old := h.look()
+		h.update(func(p *progress) { p.Applying = &backup.Place{Segments: 9} })
+		require.NoError(t, h.report(t.Context(), false))
+		_, err = c.NoteStandby(t.Context(), &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: old}) // it arrives late
+		require.NoError(t, err)
+		_, err = h.leave(t.Context(), ring.FenceOpen, false)
+		require.ErrorContains(t, err, "not those of one moment")
+		_, err = backup.Take(t.Context(), c, reached{p.standby.target, c}, backup.TakeOptions{Common: c.common("backup")})
+		require.ErrorContains(t, err, "not those of one moment")
+		require.False(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
+	})
+}
+
+func TestApplierOutlastsAKilledPromotion(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		c := &process{site: p.standby}
+		s, err := readState(t.Context(), c)
+		require.NoError(t, err)
+		_, err = takeHold(t.Context(), c, s, ring.FencePromoting)
+		require.NoError(t, err)
+		pass(deadAfter)
+		p.requireFollows()
+	})
+}
+
+func TestFullStandbyGetsTheDeletesThatFreeIt(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		each := func(kind kringv1.BackupRecord_Kind) {
+			p.locked(func() {
+				for i := range 50 {
+					p.source.store(&record{Key: fmt.Append(nil, "big/", i), Kind: kind})
+				}
+			})
+			settle()
+		}
+		p.locked(func() { p.standby.room = 30 })
+		each(kringv1.BackupRecord_KIND_UNSPECIFIED)
+		p.source.setToken("shop", nil)
+		settle()
+		require.Equal(t, errFull.Error(), p.problem())
+		p.locked(func() { require.NotContains(t, p.standby.tokens(), "shop") })
+		each(kringv1.BackupRecord_KIND_DELETED)
+		p.requireFollows()
+		p.requireLoads(1)
+
+		each(kringv1.BackupRecord_KIND_UNSPECIFIED)
+		_, err := p.standby.promote(p.target, PromoteOptions{})
+		require.ErrorContains(t, err, "--abandon")
+		require.False(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
+	})
+}
+
+func TestNoRetentionMakesACurrentStandbyLoad(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		for _, keep := range []backup.Retention{{Last: 1}, {Within: time.Second}, {Daily: 14}, {Weekly: 1}, {Monthly: 1}} {
+			p.saving.kill()
+			p.saving = p.source.startBackup(keep, 3*time.Second, false)
+			for range 30 {
+				p.source.write()
+				pass(300 * time.Millisecond)
+			}
+		}
+		p.requireFollows()
+		p.requireLoads(1)
+	})
+}
+
+func TestVersionsOfTheSourceThatComeNearCauseALoad(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		var lowest uint64
+		p.locked(func() {
+			lowest = p.standby.state.Standby.GetProgress().GetLowestVersion()
+			l := &p.source.logs[0]
+			l.entries = append(l.entries, logEntry{seq: lowest - ring.OverrideGap, fingerprint: 1, epoch: p.source.epoch})
+		})
+		p.requireFollows()
+		p.locked(func() {
+			require.Greater(t, p.standby.state.Standby.GetProgress().GetLowestVersion(), lowest+versionRoom/2)
+		})
+	})
+}
+
+func TestMessagesStayBehind(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		p.locked(func() { p.source.store(&record{Key: []byte(ownkeys.Messages + "m")}) })
+		settle()
+		require.NotContains(t, p.standby.has(), ownkeys.Messages+"m")
+	})
+}
+
+func TestStandbyContinuesWhenItsLevelRises(t *testing.T) {
+	followingAt(t, ring.FenceLevel, func(t *testing.T, p *pair) {
+		p.locked(func() { require.NoError(t, p.standby.decide(state.RaiseLevelTo(role.RecordLevel))) })
+		settle()
+		p.applying.kill()
+		p.locked(func() { p.standby.replaceCoordinators(nil) })
+		p.source.setToken("shop", nil)
+		p.standby.startApplier(p.target)
+		p.requireFollows()
+		p.requireLoads(1)
+		p.locked(func() { require.NotContains(t, p.standby.tokens(), "shop") })
+	})
+}
+
+func TestRebuiltStandbyWithoutARecordKeepsItsKeys(t *testing.T) {
+	followingAt(t, ring.FenceLevel, func(t *testing.T, p *pair) {
+		p.applying.kill()
+		keys := p.standby.has()
+		p.locked(func() { p.standby.replaceCoordinators(nil) })
+		p.source.write()
+		p.standby.startApplier(p.target)
+		settle()
+		require.Equal(t, errNoRecord.Error(), p.problem())
+		require.False(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
+		require.Equal(t, keys, p.standby.has())
+	})
+}
+
+func TestTokensFollowAndOwnOnesStay(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		has := func(want ...string) {
+			t.Helper()
+			settle()
+			p.locked(func() { require.Equal(t, want, p.standby.tokens()) })
+		}
+		p.standby.setToken("root", token("root", "own"))
+		p.standby.setToken("anonymous", nil)
+		for name, secret := range map[string]string{"alias": "own", "old": "2", "root": "3", "reports": "4"} {
+			p.source.setToken(name, token(name, secret))
+		}
+		has("old", "reports", "root", "shop")
+		p.standby.setToken("shop", token("shop", "changed here"))
+		p.standby.setToken("reports", nil)
+		for _, name := range []string{"alias", "old", "shop"} {
+			p.source.setToken(name, nil)
+		}
+		has("root", "shop")
+		p.source.setToken("reports", token("reports", "a new secret"))
+		has("reports", "root", "shop")
+		result := p.mustPromote(PromoteOptions{})
+		require.Equal(t, [2][]string{{"reports"}, {"root"}}, [2][]string{result.Tokens, result.Clashing})
+		require.False(t, result.TokensStale)
+	})
+}
+
+func TestPromotionWarnsIfTheTokensNoLongerFollow(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		p.saving.kill()
+		p.source.startBackup(backup.Retention{}, time.Hour, true)
+		settle()
+		require.True(t, p.mustPromote(PromoteOptions{}).TokensStale)
+	})
+}
+
+func TestIdleStandbyListsRarely(t *testing.T) {
+	following(t, func(t *testing.T, p *pair) {
+		pass(idleAfter)
+		p.target.change(func() { p.target.listings = map[*process]int{} })
+		pass(10 * time.Minute)
+		p.target.change(func() { require.LessOrEqual(t, 6*p.target.listings[p.applying.process], 3500, "in an hour") })
+		p.source.write()
+		pass(4 * time.Second)
+		require.Equal(t, p.source.has(), p.standby.has())
+	})
+}
+
+func FuzzRecord(f *testing.F) {
+	f.Add([]byte{0x0a, 2, 0x58, 1, 0x12, 1, 1}, []byte{0x0a, 2, 0x58, 1})
+	f.Fuzz(func(t *testing.T, whole, stamp []byte) {
+		e, err := readEvidence([]*record{{Key: []byte(recordKey), Value: whole}, {Key: stampKey(stampPrefixes(1)[0], 1), Value: stamp}}, 1)
+		if err != nil {
+			return
+		}
+		if v := e.judge(new(progress), new(kringv1.FenceState)); v.doubt != "" {
+			require.Nil(t, v.Applied)
+		}
 	})
 }

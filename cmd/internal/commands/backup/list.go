@@ -154,5 +154,8 @@ func describeContents(i *backup.Info) (text string) {
 	if i.Tokens {
 		text += ", with tokens"
 	}
+	if !i.Source.IsZero() {
+		text += ", of a standby with its source's keys of " + backup.Stamp(i.Source)
+	}
 	return text
 }

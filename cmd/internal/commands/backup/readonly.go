@@ -48,7 +48,8 @@ func newReadOnly() *cobra.Command {
 		newFenceCommand(&cobra.Command{Use: "on", Short: "Stop the writes of the cluster", Long: readOnlyOnHelp, Example: "  kring readonly on"}, true),
 		newFenceCommand(&cobra.Command{
 			Use: "off", Short: "Allow writes again", Example: "  kring readonly off",
-			Long: "Allow writes again. Do not do that after a standby has replaced this cluster: both would take writes.",
+			Long: "Allow writes again. Do not do that after a standby has replaced this cluster: both would take writes.\n\n" +
+				"The command first waits until each continuous backup has saved the end of the switch, for at most 15 s.",
 		}, false))
 	return cmd
 }
@@ -59,11 +60,12 @@ func newFenceCommand(cmd *cobra.Command, closes bool) *cobra.Command {
 	cmd.Args = cli.Arguments(0, 0, "no arguments")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		return flags.Session(cmd, func(ctx context.Context, c *rest.Client) (err error) {
-			cluster, result := newBackupCluster(&flags, c, 1), new(standby.Closed)
+			cluster := newBackupCluster(&flags, c, 1)
+			var result *standby.Closed
 			if closes {
 				result, err = standby.Close(ctx, cluster, flags.Timeout)
 			} else {
-				err = standby.Open(ctx, cluster)
+				result, err = standby.Open(ctx, cluster)
 			}
 			if err != nil {
 				return err
@@ -86,6 +88,10 @@ func printClosed(w io.Writer, c *standby.Closed) error {
 	}
 	for _, name := range c.Saved {
 		text += fmt.Sprintf("\nthe continuous backup in %s has the last write", output.Printable(name))
+	}
+	for _, name := range c.Behind {
+		text += fmt.Sprintf("\nwarning: the continuous backup in %s has not saved that yet: if it has stopped, its standby gets no new write",
+			output.Printable(name))
 	}
 	if c.ReadOnly && len(c.Saved) == 0 {
 		text += "\nthe cluster knows of no continuous backup, so a standby may lack writes"

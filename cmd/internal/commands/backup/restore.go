@@ -37,8 +37,8 @@ Restored keys get new versions, so an old ETag never matches. For that, the rest
 cluster first, which needs an administrator. Otherwise a token needs --write for the range.
 
 With --follow, an empty cluster becomes a standby: it loads a continuous backup, and then applies the changes of every
-second, until a signal ends the command. A standby serves reads, and refuses writes. 'kring status' shows its lag. The
-same command resumes on any machine, and takes over from an earlier one. It only reads TARGET.
+second, until a signal ends this process, the applier. A standby serves reads, and refuses writes. 'kring status' shows
+its lag. The same command resumes on any machine, and takes over from an earlier one. It only reads TARGET.
 
 --promote makes a standby a normal cluster, with the keys of the newest moment in TARGET. It may be repeated. Before a
 planned switch, run 'kring readonly on' at the source. With --fail-on-gap, the promotion fails unless the source was

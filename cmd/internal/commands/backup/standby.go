@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -18,6 +20,9 @@ import (
 
 // tokensWithin is how long a promotion waits until all members know the last tokens. Heartbeats bring them within 200 ms.
 const tokensWithin = time.Second
+
+// applierBytes is the soft limit of the applier's memory. The rest of 256 MiB is for its code.
+const applierBytes = 160 << 20
 
 // checkStandby refuses the flags that select or change keys: a standby is a whole copy.
 func (f *keysRestoreFlags) checkStandby(cmd *cobra.Command) error {
@@ -55,6 +60,7 @@ func (f *keysRestoreFlags) runStandby(cmd *cobra.Command, args []string) error {
 			source, o.Target = backup.NewTail(t, common), t.String()
 		}
 		cluster := newBackupCluster(&f.client, c, f.target.parallel+1)
+		limitMemory()
 		if f.follow {
 			err := standby.Follow(ctx, cluster, source, o)
 			if errors.Is(err, standby.ErrPromoted) { // so that systemd does not start it again
@@ -70,6 +76,13 @@ func (f *keysRestoreFlags) runStandby(cmd *cobra.Command, args []string) error {
 		end()
 		return f.target.print(cmd.OutOrStdout(), result, describePromoted(result))
 	})
+}
+
+// limitMemory makes the garbage collector work before the garbage of large values has doubled the process's memory.
+func limitMemory() {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(applierBytes)
+	}
 }
 
 func awaitTokens(ctx context.Context, cluster backupCluster, o backup.Common, r *standby.Promoted) {
@@ -101,6 +114,9 @@ func describePromoted(r *standby.Promoted) string {
 	}
 	if len(r.Tokens) > 0 {
 		text += "\ntokens of the source: " + strings.Join(r.Tokens, ", ")
+	}
+	if r.TokensStale {
+		text += "\nwarning: nothing proves that these are the source's last tokens: check 'kring token list' for revoked and missing ones"
 	}
 	if len(r.Clashing) > 0 {
 		text += "\nnot copied, because this cluster has tokens of these names: " + strings.Join(r.Clashing, ", ")

@@ -1,0 +1,139 @@
+package standby
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/role"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// The record says which state the keys have. It is a key itself, so it survives what they survive. But each partition can go back in
+// time alone. So the last write of each round to a partition is a stamp, and the record has the round of each partition's stamp.
+//
+// A stamp has its round in its key, and its write deletes the stamps that the applier knows. If a partition goes back, an older stamp
+// returns. No later write hides that, even if the applier has not noticed yet. For a partition that goes back before its first stamp,
+// the stamp of round 0 does the same: a load writes it once, and it stays.
+const recordKey = ownkeys.Standby + "record"
+
+type progress = kringv1.StandbyProgress
+
+func keepsRecord(s *kringv1.FenceState) bool { return s.GetLevel() >= role.RecordLevel }
+
+// stampPrefixes returns the beginning of the stamps' keys for each partition.
+func stampPrefixes(partitions uint32) []string {
+	prefixes := make([]string, partitions)
+	for tag, missing := 0, partitions; missing > 0; tag++ {
+		prefix := fmt.Sprintf("%s{%d}", ownkeys.Standby, tag)
+		if id := ring.PartitionOf([]byte(prefix), partitions); prefixes[id] == "" {
+			prefixes[id], missing = prefix, missing-1
+		}
+	}
+	return prefixes
+}
+
+func stampKey(prefix string, round uint64) []byte {
+	return strconv.AppendUint([]byte(prefix), round, 10)
+}
+
+// evidence is what the keys of a standby say about themselves.
+type evidence struct {
+	record *kringv1.StandbyRecord // nil: there is none
+	rounds [][]uint64             // of the stamps in each partition
+	rooted []bool                 // it has the stamp of round 0, which is not in rounds
+	stamps []*progress
+}
+
+func readEvidence(keys []*record, partitions uint32) (*evidence, error) {
+	e := &evidence{rounds: make([][]uint64, partitions), rooted: make([]bool, partitions)}
+	for _, key := range keys {
+		r := new(kringv1.StandbyRecord)
+		if err := proto.Unmarshal(key.GetValue(), r); err != nil {
+			return nil, fmt.Errorf("the key %q holds no record of a standby: %w", key.GetKey(), err)
+		}
+		if string(key.GetKey()) == recordKey {
+			e.record = r
+			continue
+		}
+		switch id, round := ring.PartitionOf(key.GetKey(), partitions), r.GetProgress().GetRound(); {
+		case !bytes.HasSuffix(key.GetKey(), stampKey("}", round)):
+		case round == 0:
+			e.rooted[id] = true
+		default:
+			e.rounds[id], e.stamps = append(e.rounds[id], round), append(e.stamps, r.GetProgress())
+		}
+	}
+	if e.record != nil && (e.record.Progress == nil || len(e.record.Stamps) != int(partitions)) {
+		return nil, fmt.Errorf("the record of this standby is not that of %d partitions", partitions)
+	}
+	return e, nil
+}
+
+// verdict is the state of the keys.
+type verdict struct {
+	*progress
+	least int64  // some keys are of this moment, so no load may begin before it
+	doubt string // why all keys must be written again; empty: the progress holds
+}
+
+// judge compares the evidence with the progress that the coordinators or this process have noted. The keys have the last word.
+func (e *evidence) judge(noted *progress, s *kringv1.FenceState) verdict {
+	v := verdict{progress: proto.CloneOf(cmp.Or(e.record.GetProgress(), noted))}
+	newest := noted // an applier of an older release advances without a new round
+	v.least = v.MomentUnixMillis
+	if noted.GetRound() == v.Round {
+		v.least = max(v.least, noted.GetMomentUnixMillis())
+	}
+	for _, stamp := range e.stamps {
+		v.least, v.Source = max(v.least, stamp.GetMomentUnixMillis()), cmp.Or(v.Source, stamp.GetSource())
+		if stamp.GetRound() > max(newest.GetRound(), v.Round) {
+			newest = stamp
+		}
+	}
+	v.doubt = e.loss(noted, s)
+	if v.doubt == "" && e.record != nil && newest.GetRound() >= v.Round && !v.reachFor(newest) {
+		v.doubt = "its keys have gone back to another load"
+	}
+	if v.doubt != "" {
+		v.Applied, v.Applying, v.Load, v.SourceReadOnly, v.MomentUnixMillis = nil, nil, nil, false, v.least
+	}
+	v.Round = max(v.Round, newest.GetRound())
+	return v
+}
+
+// loss returns why the keys may lack a write that their record counts.
+func (e *evidence) loss(noted *progress, s *kringv1.FenceState) string {
+	switch {
+	case e.record == nil && (noted.GetRound() > 0 || len(e.stamps) > 0):
+		return "its keys have lost their record"
+	case s.GetStandby().GetLost() && (e.record == nil || slices.Contains(e.record.GetStamps(), 0)):
+		return "a recovery may have dropped writes"
+	case s.GetTokensUnixMillis() < e.record.GetTokensUnixMillis():
+		return "its tokens have gone back in time"
+	}
+	for id, round := range e.record.GetStamps() {
+		if round > 0 && (!e.rooted[id] || len(e.rounds[id]) == 0 || slices.Min(e.rounds[id]) < round) {
+			return fmt.Sprintf("partition %d has gone back in time", id)
+		}
+	}
+	return ""
+}
+
+// reachFor takes account of a progress that is not older than the record, which may have gone back. The keys may have changes up to
+// there. It returns false if the segments cannot make up for that.
+func (v *verdict) reachFor(later *progress) bool {
+	if later.GetApplied() == nil || v.Applied == nil {
+		return later.GetLoad() != nil && v.Load != nil && later.GetLoad().GetBackupUnixMillis() == v.Load.GetBackupUnixMillis()
+	}
+	if furthest := cmp.Or(later.GetApplying(), later.GetApplied()); !proto.Equal(furthest, v.Applied) {
+		v.Applying = furthest
+	}
+	return true
+}
