@@ -6,7 +6,7 @@ kind: Deployment
 metadata:
   {{- include "kring.metadata" $job | nindent 2 }}
 spec:
-  replicas: 1 # a second follower would stop the first
+  replicas: 1 # a second applier would stop the first
   strategy: {type: Recreate}
   selector:
     matchLabels:
