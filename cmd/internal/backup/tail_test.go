@@ -246,7 +246,7 @@ func TestTailListsOnlyWhatIsNew(t *testing.T) {
 	s := startStream(t)
 	r, to := newTailing(s, crypt.SecretKeys{}), &namesListed{memory: s.to}
 	r.requireAt(s.seconds(20)[19])
-	r.target, r.listed = to, time.Now().Add(time.Hour)
+	r.target, r.catalog.target, r.listed = to, to, time.Now().Add(time.Hour)
 	before := len(s.to.files)
 	r.requireAt(s.seconds(1)[0])
 	require.Equal(t, len(s.to.files)-before, to.names)

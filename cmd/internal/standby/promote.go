@@ -88,13 +88,12 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 	if err != nil {
 		return nil, err
 	}
-	a := newApplier(h, source, o.Options)
-	err = a.finish(ctx, o)
+	err = newApplier(h, source, o.Options).finish(ctx, o)
 	if err == nil {
 		_, err = h.fence(ctx)
 	}
 	if err == nil {
-		if s, err = h.leave(ctx, ring.FenceOpen, o.Abandon || a.decided); err == nil {
+		if s, err = h.leave(ctx, ring.FenceOpen, o.Abandon); err == nil {
 			return s, nil
 		}
 	}
@@ -120,6 +119,10 @@ func (a *applier) finish(parent context.Context, o PromoteOptions) (err error) {
 		return err
 	}
 	p := a.look()
+	if !o.Abandon && !role.AtCut(&kringv1.StandbyNote{Progress: p}) {
+		return errors.New("an earlier run has begun the promotion, and the keys are not those of one moment: --abandon promotes the cluster " +
+			"with the keys that it has")
+	}
 	if p.SourceReadOnly = !o.Abandon && p.GetProblem() == "" && role.StillReadOnly(p, time.Now()); o.Lossless && !p.SourceReadOnly {
 		return notLossless(a.look())
 	}
@@ -129,7 +132,7 @@ func (a *applier) finish(parent context.Context, o PromoteOptions) (err error) {
 		}
 	}
 	a.replace(p)
-	return a.report(ctx, false)
+	return a.report(ctx, a.decided)
 }
 
 func (a *applier) notePromotion(ctx context.Context, p *progress, abandon bool) error {

@@ -41,8 +41,9 @@ second, until a signal ends this process, the applier. A standby serves reads, a
 its lag. The same command resumes on any machine, and takes over from an earlier one. It only reads TARGET.
 
 --promote makes a standby a normal cluster, with the keys of the newest moment in TARGET. It may be repeated. Before a
-planned switch, run 'kring readonly on' at the source. With --fail-on-gap, the promotion fails unless the source was
-read-only. If TARGET is lost, --promote --abandon keeps the keys as they are. All this needs an administrator.`
+planned switch, run 'kring readonly on' at the source. With --fail-on-gap, the promotion fails unless the source is
+still read-only. If TARGET is lost or too old, --promote --abandon keeps the keys as they are.
+All this needs an administrator.`
 
 const keysRestoreExamples = `  kring restore s3://backups/kring --tokens --settings   into a new cluster
   kring restore DIR --prefix users/ --at 2h --merge      undo a wrong delete
