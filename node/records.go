@@ -91,7 +91,8 @@ func (n *Node) keepSettings(t *ring.Table) {
 
 // withNewerFence returns the settings of a partition map, without a step back behind the fence on the disk.
 func withNewerFence(mapped, kept ring.Settings) ring.Settings {
-	if mapped.Fence = role.Newer(kept.Fence, mapped.Fence); mapped.Fence != (ring.Fence{}) {
+	mapped.Fence = role.Newer(kept.Fence, mapped.Fence)
+	if mapped.Fence != (ring.Fence{}) {
 		mapped.Level = max(mapped.Level, kept.Level)
 	}
 	return mapped

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/maypok86/otter/v2"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/tree"
@@ -17,6 +18,9 @@ const (
 	cachedBlocks = 256
 )
 
+// largePage is the size from which a page must have a large value. Its decoding takes several times its size.
+const largePage = 4 << 20
+
 // reader reads the keys with one prefix from one backup. It is safe for concurrent use.
 type reader struct {
 	target target.Target
@@ -26,6 +30,7 @@ type reader struct {
 	layers [][]layer // of each partition, oldest first
 	spool  *spool    // the changes after the backup; nil: none
 	blocks *otter.Cache[block, []byte]
+	large  *semaphore.Weighted // of the pages above largePage that are being decoded; nil: any number
 }
 
 // layer is one scan, and the log from its beginning up to the next scan.
@@ -90,6 +95,12 @@ func (r *reader) add(p *page) error {
 }
 
 func (r *reader) read(ctx context.Context, p *page) ([]record, error) {
+	if r.large != nil && p.Bytes > largePage {
+		if err := r.large.Acquire(ctx, 1); err != nil {
+			return nil, err
+		}
+		defer r.large.Release(1)
+	}
 	if p.Bytes > smallPage {
 		b, err := r.target.Get(ctx, p.file, p.offset, p.Bytes)
 		if err != nil {

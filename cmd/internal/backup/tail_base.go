@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -68,7 +70,7 @@ func (t *Tail) Base(ctx context.Context, wanted, least time.Time) (*Base, error)
 		if err != nil {
 			return nil, err
 		}
-		r.spool = b.spool
+		r.spool, r.large = b.spool, semaphore.NewWeighted(1)
 		return r.walkDetached, nil
 	}
 	var err error

@@ -92,7 +92,8 @@ func (s *stepper) namesAfter(ctx context.Context, folder stretch, skip int) (nam
 		return nil, nil
 	}
 	s.catalog.yieldSegments(ctx, folder, skip, func(n segmentName, err error) bool {
-		if problem = err; err == nil && n == s.broken {
+		problem = err
+		if err == nil && n == s.broken {
 			problem = damaged(n.String(), "it cannot be read")
 		}
 		if problem == nil {

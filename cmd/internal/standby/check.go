@@ -44,7 +44,8 @@ func (a *applier) check(ctx context.Context) error {
 		return err
 	}
 	noted := a.look()
-	if a.decided = e.record.GetPromoted(); a.decided {
+	a.decided = e.record.GetPromoted()
+	if a.decided {
 		noted = e.record.GetProgress()
 	}
 	v := e.judge(noted, s)

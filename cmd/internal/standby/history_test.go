@@ -97,7 +97,8 @@ func (h *history) say(s *operated, event string) {
 
 func (h *history) restartBackup(s *operated, reader bool) {
 	keep := []backup.Retention{{}, {Last: 1}, {Last: 3}, {Within: 10 * time.Second}, {Daily: 2}, {Weekly: 1}, {Monthly: 1}}[h.dice.IntN(7)]
-	if s.saving.kill(); s.relays {
+	s.saving.kill()
+	if s.relays {
 		s.saving = s.startBackup(keep, time.Duration(4+h.dice.IntN(40))*time.Second, reader)
 	}
 }
@@ -155,7 +156,8 @@ func (h *history) setBack(s *operated, override bool) {
 	ids := h.dice.Perm(len(s.disks))[:1+h.dice.IntN(len(s.disks))]
 	h.locked(func() {
 		s.setBack(s.disks, ids, override)
-		if s.moment = 0; s.clientKeys != nil {
+		s.moment = 0
+		if s.clientKeys != nil {
 			s.clientKeys = s.values()
 		}
 	})
@@ -297,7 +299,8 @@ func (h *history) heal() {
 	require.NoError(h.t, err)
 	for _, s := range h.sites {
 		h.say(s, "heals")
-		if h.restartBackup(s, false); s.source != nil {
+		h.restartBackup(s, false)
+		if s.source != nil {
 			h.restartApplier(s)
 		}
 	}
@@ -308,7 +311,8 @@ func (h *history) heal() {
 			h.locked(func() {
 				h.checkStatus()
 				behind = s.fence().Standby() && (!role.AtCut(s.state.Standby) || !maps.Equal(s.values(), s.source.values()))
-				stuck = behind && s.state.Standby.GetProgress().GetProblem() == errWritten.Error()
+				problem := s.state.Standby.GetProgress().GetProblem()
+				stuck = behind && (problem == errWritten.Error() || problem == errNoRecord.Error() && len(s.recordKeys()) == 0)
 			})
 			if stuck {
 				_, err := s.promote(s.source.target, PromoteOptions{Abandon: true})

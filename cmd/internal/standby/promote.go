@@ -123,7 +123,8 @@ func (a *applier) finish(parent context.Context, o PromoteOptions) (err error) {
 		return errors.New("an earlier run has begun the promotion, and the keys are not those of one moment: --abandon promotes the cluster " +
 			"with the keys that it has")
 	}
-	if p.SourceReadOnly = !o.Abandon && p.GetProblem() == "" && role.StillReadOnly(p, time.Now()); o.Lossless && !p.SourceReadOnly {
+	p.SourceReadOnly = !o.Abandon && p.GetProblem() == "" && role.StillReadOnly(p, time.Now())
+	if o.Lossless && !p.SourceReadOnly {
 		return notLossless(a.look())
 	}
 	if !a.decided {
@@ -161,7 +162,7 @@ func (a *applier) catchUpLast(ctx context.Context, lossless bool) error {
 		case err != nil:
 			return fmt.Errorf("%w\nIf that cannot be mended, --abandon promotes the cluster with the keys that it has", err)
 		case !lossless || problem != nil || !p.GetSourceReadOnly() || role.StillReadOnly(p, time.Now()) || time.Since(began) > proofWithin:
-			return nil
+			return nil //nolint:nilerr // the keys are those of a cut, and the progress has the problem
 		default:
 			backoff.Pause(ctx, pollEvery)
 		}

@@ -116,6 +116,17 @@ func (s *site) values() map[string]string {
 	return all
 }
 
+func (s *site) recordKeys() (found []*record) {
+	for _, l := range s.logs {
+		for _, e := range l.keys() {
+			if strings.HasPrefix(string(e.Key), ownkeys.Standby) {
+				found = append(found, e.record)
+			}
+		}
+	}
+	return found
+}
+
 func (s *site) fence() ring.Fence { return s.state.Table.Settings.Fence }
 
 func (s *site) decide(cmd *kringv1.CoordinatorCommand) error {
@@ -125,7 +136,8 @@ func (s *site) decide(cmd *kringv1.CoordinatorCommand) error {
 	tokens := s.state.Access
 	r, _ := s.state.Apply(s.index, proto.CloneOf(cmd))
 	if s.state.Access != tokens {
-		if s.lastTokens = s.state.Access; cmd.GetChangeFence() != nil {
+		s.lastTokens = s.state.Access
+		if cmd.GetChangeFence() != nil {
 			s.lastTokens = tokens
 		}
 	}
@@ -288,16 +300,9 @@ func (p *process) AwaitFence(ctx context.Context, _ uint64) ([]string, error) {
 }
 
 func (p *process) ReadRecord(ctx context.Context, _ uint64) ([]*record, error) {
-	return answer(ctx, p, func() (found []*record, _ error) {
+	return answer(ctx, p, func() ([]*record, error) {
 		p.read = p.losses
-		for _, l := range p.logs {
-			for _, e := range l.keys() {
-				if strings.HasPrefix(string(e.Key), ownkeys.Standby) {
-					found = append(found, e.record)
-				}
-			}
-		}
-		return found, nil
+		return p.recordKeys(), nil
 	})
 }
 
