@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/node/store"
@@ -47,6 +48,7 @@ func TestVirtualFullDiskTakesWhatShrinks(t *testing.T) {
 
 		c.room.Store(false)
 		require.Equal(t, kverr.DiskFull, put(c.a, "aaa"))
+		require.Zero(t, put(keyIn(homePartition, ownkeys.Standby), "a stamp"))
 		require.Equal(t, []string{"aaaa", "bbbb"}, valuesOf(t, c.cl, c.a, c.b))
 	})
 }
