@@ -15,8 +15,8 @@ import (
 // RecordLevel is the cluster level from which a standby keeps its record among its keys, and tokens say where they came from.
 const RecordLevel = 10
 
-// A cut of a read-only cluster is a lease. A standby relies on it for ReadOnlyLasts. The cluster takes writes again only after its
-// continuous backups have saved a later cut, or after ReadOnlyOutlasts. The difference covers the clocks of both regions.
+// A cut of a read-only cluster is a lease. A standby relies on it for ReadOnlyLasts. A cluster with a continuous backup takes
+// writes again only ReadOnlyOutlasts after it has ended such cuts. The difference covers the clocks, and the way of the fence to the nodes.
 const (
 	ReadOnlyLasts    = 10 * time.Second
 	ReadOnlyOutlasts = 15 * time.Second

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 	"time"
 
@@ -24,7 +23,7 @@ type Closed struct {
 	ReadOnly bool     `json:"read_only"`
 	Down     []string `json:"nodes_down,omitempty"` // they take no write before they know the fence
 	Saved    []string `json:"saved_in,omitempty"`   // targets of the continuous backups, which have the last write
-	// Behind has the targets whose continuous backups have not saved that the cluster takes writes again.
+	// Behind has the targets whose continuous backups may not have saved that the cluster takes writes again.
 	Behind []string `json:"not_saved_in,omitempty"`
 }
 
@@ -119,26 +118,25 @@ func Open(ctx context.Context, c Cluster) (*Closed, error) {
 	return result, awaitOpen(ctx, c, s)
 }
 
-// withdraw ends the cuts that call the cluster read-only, and waits until their lease is over. It returns the targets in which such a
-// cut may still be the last one. Below role.RecordLevel, it only does the latter.
-func withdraw(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kringv1.FenceState, behind []string, err error) {
-	if !keepsRecord(s) {
-		_, behind, err = awaitBackups(ctx, c, 0, func(n *kringv1.StreamNote) bool { return n.GetReadOnlyFence() != fenceOf(s).Number })
-		return s, behind, err
+// withdraw ends the cuts that call the cluster read-only, and waits until their lease is over. A later cut in the target would not
+// do, because a standby may read a replica of the target. It returns the targets whose continuous backups have saved nothing meanwhile.
+// Below role.RecordLevel, it only returns those that have saved such a cut.
+func withdraw(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kringv1.FenceState, behind []string, _ error) {
+	before := map[string]int64{}
+	without, with, err := awaitBackups(ctx, c, 0, func(n *kringv1.StreamNote) bool {
+		before[n.GetTarget().GetId()] = n.GetSavedUnixMillis()
+		return n.GetReadOnlyFence() != fenceOf(s).Number
+	})
+	if err != nil || !keepsRecord(s) || len(without)+len(with) == 0 {
+		return s, with, err
 	}
 	if s, err = change(ctx, c, changeTo(s, ring.FenceClosing, 0)); err != nil {
 		return nil, nil, err
 	}
-	// A cut needs all partitions. So if one does not serve, none follows, and the cluster may open when the lease has run out.
-	limited, cancel := context.WithTimeout(ctx, role.ReadOnlyOutlasts)
-	defer cancel()
-	since := int64(math.MaxInt64)
-	if _, err := c.AwaitFence(limited, fenceOf(s).Number); err == nil {
-		if at, err := c.Positions(limited, false); err == nil {
-			since = at.GetUnixMillis()
-		}
+	if !backoff.Pause(ctx, role.ReadOnlyOutlasts) {
+		return nil, nil, context.Cause(ctx)
 	}
-	_, behind, err = awaitBackups(ctx, c, role.ReadOnlyOutlasts, func(n *kringv1.StreamNote) bool { return n.GetSavedUnixMillis() > since })
+	_, behind, err = awaitBackups(ctx, c, 0, func(n *kringv1.StreamNote) bool { return n.GetSavedUnixMillis() > before[n.GetTarget().GetId()] })
 	return s, behind, err
 }
 

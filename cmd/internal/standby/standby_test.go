@@ -154,11 +154,12 @@ func TestLosslessPromotionNeedsASourceThatIsStillReadOnly(t *testing.T) {
 
 		p.source.startBackup(backup.Retention{}, time.Hour, false)
 		p.close()
-		began := time.Now()
+		replica := p.target.copy()
 		opened, err = Open(t.Context(), &process{site: p.source})
 		require.NoError(t, err)
 		require.Empty(t, opened.Behind)
-		require.Less(t, time.Since(began), role.ReadOnlyLasts, "a running backup ends the lease early")
+		_, err = p.standby.promote(replica, lossless)
+		require.Error(t, err, "a replica of the target may lag")
 		_, err = p.standby.promote(p.target, lossless)
 		require.ErrorContains(t, err, "kring readonly on")
 
