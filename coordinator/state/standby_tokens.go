@@ -65,7 +65,7 @@ func (s *State) copyTokens(index uint64, now int64, source *kringv1.AccessList) 
 // retireToken follows an operator's change of a token. The name is the standby's own from now on, and the source never brings the old
 // secret back. s.Access must be new.
 func (s *State) retireToken(old *kringv1.Token) {
-	if s.keepsRecord() && s.Table.Settings.Fence.Standby() && (s.isCopied(old) || len(old.GetHash()) > 0) {
+	if s.keepsRecord() && (s.isCopied(old) || s.Table.Settings.Fence.Standby() && len(old.GetHash()) > 0) {
 		kept := s.Access.GetRevoked()
 		s.Access.Revoked = slices.Concat(kept[max(len(kept)+1-maxTokens, 0):], []*kringv1.Token{{Name: old.GetName(), Hash: old.GetHash()}})
 	}

@@ -18,6 +18,9 @@ import (
 // reportEvery is how often a holder shows the coordinators that it runs.
 const reportEvery = 2 * time.Second
 
+// errChanged means that the answer to a change of the fence was lost, or that restored coordinators have forgotten one that no node knew.
+var errChanged = errors.New("the fence has changed meanwhile")
+
 // hold is the right of this process to write into a standby, and the progress that it has made. It is safe for concurrent use.
 type hold struct {
 	cluster Cluster
@@ -50,7 +53,10 @@ func (h *hold) fence(ctx context.Context) (uint64, error) {
 		if err != nil {
 			return 0, err
 		}
-		h.state, h.spoiled, h.proven = s, false, false
+		h.state, h.spoiled, h.proven = s, fenceOf(s).Number <= fenceOf(h.state).Number, false
+		if h.spoiled {
+			return 0, errChanged
+		}
 	}
 	number := fenceOf(h.state).Number
 	if !h.proven {
@@ -76,9 +82,10 @@ func (h *hold) adopt(s *kringv1.FenceState) error {
 		return errReplaced
 	}
 	same := f.Number == fenceOf(h.state).Number
+	h.spoiled = h.spoiled || f.Number < fenceOf(h.state).Number // under that number, writes may be in flight
 	h.state, h.proven = s, h.proven && same
-	if !same { // the answer to a change was lost
-		return errors.New("the fence has changed meanwhile")
+	if !same {
+		return errChanged
 	}
 	return nil
 }

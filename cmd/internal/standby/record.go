@@ -130,7 +130,10 @@ func (e *evidence) loss(noted *progress, s *kringv1.FenceState) string {
 // there. It returns false if the segments cannot make up for that.
 func (v *verdict) reachFor(later *progress) bool {
 	if later.GetApplied() == nil || v.Applied == nil {
-		return later.GetLoad() != nil && v.Load != nil && later.GetLoad().GetBackupUnixMillis() == v.Load.GetBackupUnixMillis()
+		// Only a first load is known by its backup. Later ones may include segments, and delete keys by the positions at their beginning.
+		sameFirst := later.GetLoad().GetFirst() && v.Load.GetFirst()
+		return later.GetLoad() != nil && v.Load != nil && later.GetLoad().GetBackupUnixMillis() == v.Load.GetBackupUnixMillis() &&
+			(sameFirst || later.GetRound() == v.Round)
 	}
 	if furthest := cmp.Or(later.GetApplying(), later.GetApplied()); !proto.Equal(furthest, v.Applied) {
 		v.Applying = furthest
