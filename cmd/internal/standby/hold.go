@@ -18,8 +18,8 @@ import (
 // reportEvery is how often a holder shows the coordinators that it runs.
 const reportEvery = 2 * time.Second
 
-// errLost means that the coordinators no longer trust the progress; see StandbyNote.lost.
-var errLost = errors.New("a recovery of this cluster may have dropped writes")
+// errChanged means that the answer to a change of the fence was lost, or that restored coordinators have forgotten one that no node knew.
+var errChanged = errors.New("the fence has changed meanwhile")
 
 // hold is the right of this process to write into a standby, and the progress that it has made. It is safe for concurrent use.
 type hold struct {
@@ -53,7 +53,10 @@ func (h *hold) fence(ctx context.Context) (uint64, error) {
 		if err != nil {
 			return 0, err
 		}
-		h.state, h.spoiled, h.proven = s, false, false
+		h.state, h.spoiled, h.proven = s, fenceOf(s).Number <= fenceOf(h.state).Number, false
+		if h.spoiled {
+			return 0, errChanged
+		}
 	}
 	number := fenceOf(h.state).Number
 	if !h.proven {
@@ -79,18 +82,26 @@ func (h *hold) adopt(s *kringv1.FenceState) error {
 		return errReplaced
 	}
 	same := f.Number == fenceOf(h.state).Number
+	h.spoiled = h.spoiled || f.Number < fenceOf(h.state).Number // under that number, writes may be in flight
 	h.state, h.proven = s, h.proven && same
-	if !same { // the answer to a change was lost
-		return errors.New("the fence has changed meanwhile")
+	if !same {
+		return errChanged
 	}
 	return nil
 }
 
-// look returns a copy of the progress, and whether the coordinators doubt it.
-func (h *hold) look() (p *kringv1.StandbyProgress, lost bool) {
+// look returns a copy of the progress.
+func (h *hold) look() *kringv1.StandbyProgress {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return proto.CloneOf(h.progress), h.state.GetStandby().GetLost()
+	return proto.CloneOf(h.progress)
+}
+
+// known returns the coordinators' last answer, which must not be modified.
+func (h *hold) known() *kringv1.FenceState {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.state
 }
 
 // update changes the progress. A later report carries the change.
@@ -100,25 +111,29 @@ func (h *hold) update(change func(*kringv1.StandbyProgress)) {
 	change(h.progress)
 }
 
-// report returns when the coordinators have the progress. beginsLoad is as in NoteStandbyRequest.
-func (h *hold) report(ctx context.Context, beginsLoad bool) error {
+// report returns when the coordinators have the progress. checked says that it takes account of all recoveries.
+func (h *hold) report(ctx context.Context, checked bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.progress.Report++
-	s, err := h.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: h.progress, BeginsLoad: beginsLoad})
+	p := proto.CloneOf(h.progress)
+	if !keepsRecord(h.state) {
+		p.TokensStale = false
+	}
+	s, err := h.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: p, BeginsLoad: checked})
 	if err != nil {
 		return err
 	}
 	return h.adopt(s)
 }
 
-// copyTokens replaces the tokens that came from the source. list may be nil.
-func (h *hold) copyTokens(ctx context.Context, list *kringv1.AccessList) error {
-	if list == nil {
-		return nil
-	}
+// sendTokens replaces the tokens that came from the source.
+func (h *hold) sendTokens(ctx context.Context, list *kringv1.AccessList) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if !keepsRecord(h.state) {
+		list = &kringv1.AccessList{Tokens: list.GetTokens()}
+	}
 	s, err := h.cluster.ChangeFence(ctx, &kringv1.ChangeFenceRequest{Number: fenceOf(h.state).Number, Tokens: list})
 	if err != nil {
 		return err
