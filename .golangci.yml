@@ -138,6 +138,7 @@ linters:
             - github.com/kringdb/kring/ring/ringpb
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/internal/wording
+            - github.com/kringdb/kring/internal/movecost
           deny: *decides
         coordinator-preview-is-pure:
           files: ["${base-path}/coordinator/internal/preview/*.go", "!$test"]

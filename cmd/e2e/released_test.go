@@ -16,7 +16,7 @@ import (
 // KRING_E2E_RELEASE names another release in place of the first.
 var firstRelease = cmp.Or(os.Getenv("KRING_E2E_RELEASE"), "3509a74436a8a15430d1de5133261cfeeb50c27d")
 
-const newestRelease = "9417e6c1e397cab30b15a2c76fb4fddafe1fc6ac"
+const newestRelease = "dff0563d2975a975597ac7d837c7d5cb2a3c9d07"
 
 // releasedBinary returns kring as of a commit, built from the repository's history. Its source is beside it, in "source".
 func releasedBinary(t *testing.T, commit string) string {
