@@ -83,9 +83,12 @@ linters:
           deny:
             - {pkg: github.com/kringdb/kring/bench, desc: "only lab, chaos and tests import what measures and breaks Kring"}
         ring-is-pure:
-          files: ["${base-path}/ring/*.go", "!$test"]
+          files: ["${base-path}/ring/*.go", "${base-path}/internal/cause/*.go", "!$test"]
+          list-mode: lax
+          allow:
+            - github.com/kringdb/kring/internal/cause$
           deny:
-            - {pkg: github.com/kringdb/kring, desc: package ring imports nothing of ours}
+            - {pkg: github.com/kringdb/kring, desc: package ring imports nothing of ours but internal/cause}
             - {pkg: google.golang.org, desc: package ring is pure}
             - {pkg: github.com/cockroachdb, desc: package ring is pure}
             - {pkg: log/slog, desc: package ring does not log}
@@ -136,6 +139,7 @@ linters:
             - github.com/kringdb/kring/ring$
             - github.com/kringdb/kring/ring/ringpb
             - github.com/kringdb/kring/coordinator/state$
+            - github.com/kringdb/kring/internal/cause$
             - github.com/kringdb/kring/internal/wording
           deny: *decides
         coordinator-preview-is-pure:
