@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/cause"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -247,45 +248,13 @@ func (m *Plan) reasonOf(p *ring.Partition, v *verdict, i int) ring.Reason {
 
 // reasonFor returns why a copy moves from one node to another.
 func (m *Plan) reasonFor(p *ring.Partition, from, to ring.Replica) ring.Reason {
-	switch c := m.member(from); {
-	case from.IsZero():
+	if from.IsZero() {
 		return ring.ReasonBalance
-	case c == nil || c.gone || c.Aside() && (c.yields || c.drains()): // the partition gains an in-sync copy
-		return ring.ReasonRepair
-	case c.drains() || c.yields:
-		return ring.ReasonDrain
-	case m.zoned && (m.spreads(p, from, to, zoneOf) || m.spreads(p, from, to, machineOf)):
-		return ring.ReasonSpread
 	}
-	return ring.ReasonBalance
-}
-
-// spreads reports whether the move takes a copy of p to a failure domain with at least two copies fewer.
-func (m *Plan) spreads(p *ring.Partition, from, to ring.Replica, domainOf func(zone string) string) bool {
-	return m.inDomainOf(p, to, domainOf) < m.inDomainOf(p, from, domainOf)-1
-}
-
-// inDomainOf counts p's in-sync copies in r's failure domain. If domainOf returns "", the node is a domain of its own.
-func (m *Plan) inDomainOf(p *ring.Partition, r ring.Replica, domainOf func(zone string) string) int {
-	own, count := m.byNode[r.Node], 0
-	if own == nil {
-		return 0
-	}
-	domain := domainOf(own.Zone)
-	for _, other := range p.InSync {
-		if c := m.byNode[other.Node]; c == own || c != nil && domain != "" && domainOf(c.Zone) == domain {
-			count++
+	return ring.Reason(cause.OfMove(from, to, p.InSync, func(r ring.Replica) *cause.Node {
+		if c := m.member(r); c != nil {
+			return &c.cause
 		}
-	}
-	return count
-}
-
-func zoneOf(joined string) string {
-	zone, _ := ring.SplitZone(joined)
-	return zone
-}
-
-func machineOf(joined string) string {
-	_, machine := ring.SplitZone(joined)
-	return machine
+		return nil
+	}))
 }

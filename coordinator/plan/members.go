@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/kringdb/kring/internal/cause"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -15,6 +16,7 @@ type planMember struct {
 	gone        bool // its copies no longer count: it is out, or draining and failed
 	yields      bool // its copies move to better places: its disk is low, or it has been sidelined for long
 	noSpace     bool
+	cause       cause.Node
 }
 
 func (c *planMember) drains() bool { return c.State == ring.MemberDraining }
@@ -29,6 +31,9 @@ func membersOf(in *Input) []planMember {
 		c.rank = in.Table.Settings.PrimaryRank(c.standing, m.Zone)
 		c.gone = c.standing == ring.StandingFailed && (in.Out[m.Node] || c.drains())
 		c.yields = in.Out[m.Node] || in.View[m.Node].Full || m.Full
+		c.cause.Leaves = c.yields || c.drains()
+		c.cause.Lost = c.gone || c.Aside() && c.cause.Leaves
+		c.cause.Zone, c.cause.Machine = ring.SplitZone(m.Zone)
 		out[i] = c
 	}
 	return out
@@ -195,13 +200,14 @@ func (m *Plan) zonesOf(set []ring.Replica) int {
 	zones := map[string]bool{}
 	for _, r := range set {
 		if c := m.byNode[r.Node]; c != nil {
-			zones[cmp.Or(zoneOf(c.Zone), c.Zone, "node "+string(r.Node))] = true
+			zones[cmp.Or(c.cause.Zone, c.Zone, "node "+string(r.Node))] = true
 		}
 	}
 	return len(zones)
 }
 
-// aimPrimaries computes the primary of each partition for the time when all copies are in place.
+// aimPrimaries computes the primary of each partition for the time when all copies are in place. ring.Plan chooses only among the
+// copies that have the data today, so its primaries would be handed over a second time.
 func (m *Plan) aimPrimaries(planning *ring.Table, options ring.PlanOptions) error {
 	final := *planning
 	final.Partitions = slices.Clone(planning.Partitions)

@@ -74,7 +74,6 @@ type Plan struct {
 	members   []planMember
 	byNode    map[ring.NodeID]*planMember
 	answering int  // members that are neither away nor failed
-	zoned     bool // a member has a zone or a machine
 	cramped   bool // with more disk space, the targets may be others
 	movesAll  bool // the target of each partition has a copy that was not in sync
 	targets   []partitionTarget
@@ -156,7 +155,6 @@ func (m *Plan) look(in *Input) {
 // ones. They are then judged by the new members.
 func (m *Plan) remember(settings ring.Settings, members []planMember) {
 	m.settings, m.members, m.answering = settings, members, 0
-	m.zoned = slices.ContainsFunc(members, func(c planMember) bool { return c.Zone != "" })
 	clear(m.byNode)
 	for i := range members {
 		m.byNode[members[i].Node] = &members[i]

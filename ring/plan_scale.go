@@ -43,9 +43,10 @@ func (s *scale) put(part *placedPartition, at int32) {
 	b.load, b.parts = b.load+s.weight(part), append(b.parts, part)
 }
 
-func (s *scale) take(part *placedPartition, at int32) {
-	b := &s.bins[at]
-	b.load, b.parts = b.load-s.weight(part), slices.DeleteFunc(b.parts, func(other *placedPartition) bool { return other == part })
+func (s *scale) move(next step) {
+	b := &s.bins[next.from]
+	b.load, b.parts = b.load-s.weight(next.part), slices.DeleteFunc(b.parts, func(part *placedPartition) bool { return part == next.part })
+	s.put(next.part, next.to)
 }
 
 // level calls relieve for the fullest bin that it can help, until it can help none. relieve reports whether it has taken a step.

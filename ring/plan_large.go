@@ -9,7 +9,7 @@ func (p *placer) levelLarge() {
 	}
 	s := &scale{bins: make([]bin, len(p.nodes)), weight: func(part *placedPartition) float64 { return part.large }}
 	for i := range p.nodes {
-		s.bins[i].fair = p.weightOfShare(p.nodes[i].fair)
+		s.bins[i].fair = p.weightOfShare(p.nodes[i].copies.fair)
 	}
 	for _, part := range p.large.parts {
 		for _, h := range part.holders {
@@ -19,9 +19,8 @@ func (p *placer) levelLarge() {
 	s.level(func(from int32) bool {
 		next, found := s.bestStep(from, p.copyTakers)
 		if found {
-			s.take(next.part, from)
-			s.put(next.part, next.to)
-			p.replace(next.part, from, next.to, ReasonBalance)
+			s.move(next)
+			p.replace(next.part, from, next.to)
 		}
 		return found
 	})
@@ -36,7 +35,7 @@ func (p *placer) weightOfShare(partitions float64) float64 {
 // copyTakers returns the nodes to which the copy of part on a node may move for balance.
 func (p *placer) copyTakers(part *placedPartition, from int32, wanted func(int32) bool) iter.Seq[int32] {
 	nodes := len(p.nodes)
-	if h, _ := part.holder(from); !p.movable(part, h) {
+	if !p.movable(part, part.holder(from)) {
 		nodes = 0
 	}
 	return among(nodes, wanted, func(to int32) bool {
@@ -45,4 +44,6 @@ func (p *placer) copyTakers(part *placedPartition, from int32, wanted func(int32
 }
 
 // largeRatio returns how full n is of large copies after adding more weight. It compares only with that of other nodes.
-func (n *placedNode) largeRatio(more float64) float64 { return (n.large + more) / max(n.fair, 1e-9) }
+func (n *placedNode) largeRatio(more float64) float64 {
+	return (n.large + more) / max(n.copies.fair, 1e-9)
+}

@@ -41,7 +41,7 @@ func (p *placer) newHotScale() *hotScale {
 	}
 	p.setRanks(func(holder) bool { return true })
 	for i := range p.nodes {
-		s.bins[i].fair = p.weightOfShare(p.nodes[i].primaryFair)
+		s.bins[i].fair = p.weightOfShare(p.nodes[i].primaries.fair)
 	}
 	s.countOrdinary()
 	for _, part := range p.hot.parts {
@@ -100,8 +100,7 @@ func (s *hotScale) overloaded(node int32) bool { return s.scale.ratio(node, s.bo
 func (s *hotScale) starved(node int32) bool { return s.scale.ratio(node, s.free[node]) < 1-2*slack }
 
 func (s *hotScale) setLead(next step) {
-	s.take(next.part, next.from)
-	s.put(next.part, next.to)
+	s.move(next)
 	next.part.lead = next.to
 }
 
@@ -139,7 +138,7 @@ func (s *hotScale) moveCopy(from int32) bool {
 		})
 	})
 	if found {
-		s.replace(next.part, s.makesWay(next.part, next.to), next.to, ReasonBalance)
+		s.replace(next.part, s.makesWay(next.part, next.to), next.to)
 		s.setLead(next)
 	}
 	return found
@@ -147,13 +146,7 @@ func (s *hotScale) moveCopy(from int32) bool {
 
 // makesWay returns the holder whose copy of part should move to a node, or none.
 func (p *placer) makesWay(part *placedPartition, to int32) int32 {
-	best := holder{node: none}
-	for _, h := range part.holders {
-		if p.movable(part, h) && p.keepsPlace(part, h.node, to) && (best.node == none || p.lessNeeded(part, h, best)) {
-			best = h
-		}
-	}
-	return best.node
+	return p.leastNeeded(part, func(h holder) bool { return p.movable(part, h) && p.keepsPlace(part, h.node, to) }).node
 }
 
 // pinned reports whether the copy of part on node is exempt from the balance of ordinary copies.

@@ -94,10 +94,10 @@ func checkBalance(t testing.TB, table *Table) {
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		id := n.replica.Node
-		require.LessOrEqual(t, copies[id], n.high, "copies on %s, its share is %.1f", id, n.share)
+		require.LessOrEqual(t, copies[id], n.copies.high, "copies on %s, its share is %.1f", id, n.copies.share)
 		require.LessOrEqual(t, primaries[id], n.primaryHigh, "primaries on %s, its share is %.1f", id, n.primaryShare)
 		if n.counts {
-			require.GreaterOrEqual(t, copies[id], n.low, "copies on %s, its share is %.1f", id, n.share)
+			require.GreaterOrEqual(t, copies[id], n.copies.low, "copies on %s, its share is %.1f", id, n.copies.share)
 		}
 	}
 	for i := range table.Partitions {

@@ -21,102 +21,19 @@ func (p *placer) dropSurplus() {
 
 func (p *placer) dropSurplusOf(part *placedPartition) {
 	for !part.offline && part.enough && len(part.holders) > p.copies {
-		h := p.mostDispensable(part)
+		h := p.leastNeeded(part, func(holder) bool { return true })
 		if h.data && (!p.mayEvict(part, h) || part.withData() == 1) {
 			return
 		}
-		p.remove(part, h.node, ReasonBalance)
+		p.remove(part, h.node)
 	}
 }
 
-func (part *placedPartition) withData() int {
-	count := 0
+func (part *placedPartition) withData() (count int) {
 	for _, h := range part.holders {
-		if h.data {
-			count++
-		}
+		count += oneIf(h.data)
 	}
 	return count
-}
-
-// mostDispensable returns the copy that part needs least. Copies on nodes that are down come first, because their
-// content cannot be checked. Next are copies on draining nodes, with the most crowding, on yielding nodes and on the most loaded node. If
-// there are several copies, the primary's is the last.
-func (p *placer) mostDispensable(part *placedPartition) holder {
-	worst := part.holders[0]
-	for _, h := range part.holders[1:] {
-		if p.lessNeeded(part, h, worst) {
-			worst = h
-		}
-	}
-	return worst
-}
-
-func (p *placer) lessNeeded(part *placedPartition, a, b holder) bool {
-	x, y := &p.nodes[a.node], &p.nodes[b.node]
-	if x.alive != y.alive {
-		return !x.alive
-	}
-	if x.drains != y.drains {
-		return x.drains
-	}
-	if za, zb := p.crowding(part, a.node, a.node), p.crowding(part, b.node, b.node); za != zb {
-		return za > zb
-	}
-	if x.counts != y.counts {
-		return !x.counts
-	}
-	if !x.counts && !x.drains && x.load != y.load {
-		return x.load > y.load
-	}
-	if bx, by := p.borrowed(part, a.node), p.borrowed(part, b.node); bx != by {
-		borrower, other := x, y
-		if by {
-			borrower, other = y, x
-		}
-		if part.large > 0 || !borrower.lends && !other.overflows || borrower.load > borrower.low && other.load <= other.high {
-			return bx // as in placeAtHome
-		}
-	}
-	if lx, ly := x.largeRatio(0), y.largeRatio(0); part.large > 0 && lx != ly {
-		return lx > ly
-	}
-	if (part.lead == a.node) != (part.lead == b.node) {
-		return part.lead != a.node
-	}
-	// A copy dropped from a node at its lower bound would be sent there again. A copy on a node above its cap has to
-	// leave sooner or later, so it goes first.
-	if ox, oy := x.load > x.high && y.load <= y.low, y.load > y.high && x.load <= x.low; ox != oy {
-		return ox
-	}
-	if p.copies > 1 && (part.primary == a.node) != (part.primary == b.node) {
-		if sx, sy := x.load > x.low, y.load > y.low; sx != sy {
-			return sx // fillNode takes a primary's copy too
-		}
-		return part.primary != a.node
-	}
-	// Compare with the caps first, as drainHigh does. With small shares, a node at its cap may be fuller, relative to
-	// its share, than a node above its cap.
-	if ox, oy := x.load > x.high, y.load > y.high; ox != oy {
-		return ox
-	}
-	if x.receives != y.receives {
-		return !x.receives
-	}
-	if rx, ry := p.surplus(a), p.surplus(b); rx != ry {
-		return rx > ry
-	}
-	return a.coming && !b.coming
-}
-
-// surplus returns how full h's node is. If h is joining and its node would be below its share without it, h is no
-// surplus: the planner would send it there again.
-func (p *placer) surplus(h holder) float64 {
-	n := &p.nodes[h.node]
-	if h.coming && n.load <= n.low {
-		return -1
-	}
-	return n.ratio(0)
 }
 
 // moveOff moves at most one copy of each partition: off draining nodes for ReasonDrain, and otherwise off yielding ones. An operator
@@ -124,19 +41,22 @@ func (p *placer) surplus(h holder) float64 {
 func (p *placer) moveOff(why Reason) {
 	for i := range p.partitions {
 		part := &p.partitions[i]
-		from, to := holder{node: none}, none
-		for _, h := range part.holders {
+		to := none
+		from := p.leastNeeded(part, func(h holder) bool {
 			n := &p.nodes[h.node]
-			if n.counts || n.drains != (why == ReasonDrain) || !h.data || !p.movable(part, h) || from.node != none && !p.lessNeeded(part, h, from) {
-				continue
+			if n.counts || n.drains != (why == ReasonDrain) || !h.data || !p.movable(part, h) {
+				return false
 			}
 			p.rank(part)
-			if place := p.pick(part, h.node, why); place != none && (n.drains || p.keepsSpread(part, h.node, place)) {
-				from, to = h, place
+			place := p.pick(part, h.node, why)
+			if place != none && (n.drains || p.keepsSpread(part, h.node, place)) {
+				to = place
+				return true
 			}
-		}
+			return false
+		})
 		if to != none {
-			p.replace(part, from.node, to, ReasonDrain)
+			p.replace(part, from.node, to)
 		}
 	}
 }
@@ -171,7 +91,7 @@ func (p *placer) spreadOnce(part *placedPartition) bool {
 	if to == none || p.crowding(part, to, from.node) >= crowd {
 		return false
 	}
-	p.replace(part, from.node, to, ReasonSpread)
+	p.replace(part, from.node, to)
 	return true
 }
 
@@ -184,7 +104,7 @@ func (p *placer) fillLow() {
 	lacking, movable := 0, 0
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.receives {
-			lacking += max(n.low-n.load, 0)
+			lacking += max(n.copies.low-n.copies.load, 0)
 		}
 	}
 	for i := range p.partitions {
@@ -192,8 +112,8 @@ func (p *placer) fillLow() {
 	}
 	for _, portion := range [...]int{min(movable, lacking), lacking} {
 		for i := range p.nodes {
-			if n := &p.nodes[i]; n.receives && n.load < n.low {
-				p.fillNode(int32(i), n.load+(n.low-n.load)*portion/lacking)
+			if n := &p.nodes[i]; n.receives && n.copies.lacks() {
+				p.fillNode(int32(i), n.copies.load+(n.copies.low-n.copies.load)*portion/lacking)
 			}
 		}
 		if portion == lacking {
@@ -224,7 +144,7 @@ func (p *placer) fillNode(node int32, goal int) {
 	for turn := range 2 * giverRounds {
 		round, primaries := turn%giverRounds, turn >= giverRounds || p.copies == 1
 		for c := range candidates.all {
-			if n.load >= goal {
+			if n.copies.load >= goal {
 				return
 			}
 			if round == 0 && c.cost >= 0 {
@@ -234,7 +154,7 @@ func (p *placer) fillNode(node int32, goal int) {
 				continue
 			}
 			if from := p.giver(c.part, node, round, primaries); from != none {
-				p.replace(c.part, from, node, ReasonBalance)
+				p.replace(c.part, from, node)
 			}
 		}
 	}
@@ -244,18 +164,18 @@ const giverRounds = 5
 
 // giver returns the most loaded holder of part that can give its copy to node in this round, or none.
 func (p *placer) giver(part *placedPartition, node int32, round int, primaries bool) int32 {
-	best := none
 	if part.holds(node) {
 		return none
 	}
+	best := none
 	for _, h := range part.holders {
 		n := &p.nodes[h.node]
-		limits := [giverRounds]int{n.low, n.high, n.tight, int(n.share), n.low}
-		if h.node == part.primary && !primaries || n.load <= limits[round] || part.pinned(h.node) || !p.movable(part, h) ||
+		limits := [giverRounds]int{n.copies.low, n.copies.high, n.copies.tight, int(n.copies.share), n.copies.low}
+		if h.node == part.primary && !primaries || n.copies.load <= limits[round] || part.pinned(h.node) || !p.movable(part, h) ||
 			!p.mayBalance(part, h.node, node) {
 			continue
 		}
-		if best == none || n.ratio(0) > p.nodes[best].ratio(0) {
+		if best == none || n.copies.ratio(0) > p.nodes[best].copies.ratio(0) {
 			best = h.node
 		}
 	}

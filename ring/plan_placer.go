@@ -5,15 +5,33 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/kringdb/kring/internal/cause"
 )
+
+// A worked example. Three nodes have 3 copies of 100 partitions, and n4 joins with the same weight.
+//
+//  1. Each node's share is 75 copies. Its quota allows 71 (low) to 79 (high). Without this slack, each small change of a share would move
+//     copies. tight is the share rounded up: a refill prefers nodes below it, so that the slack stays free.
+//  2. fillLow gives n4 71 copies from the fullest holders. The others keep 76 or 77, so drainHigh has nothing to do.
+//  3. choosePrimaries does the same with a share of 25 primaries, among the copies that have the data.
+//
+// Now partition 7 gets as many requests as ten others. It is heavy: hot by its requests, as another may be large by its bytes. Its lead is
+// the holder that should be its primary once all holders are in sync. That node has an offset of 10. So its share of the 99 ordinary
+// primaries falls to 17.25, and that of the others rises to 27.25.
+//
+// With groups, each partition also has a home: the group whose nodes should hold it. A copy on another node is borrowed.
 
 // placedNode is a member in the working state of Plan.
 type placedNode struct {
 	replica  Replica
 	zone     int32
 	machine  int32 // lies in one zone
-	weight   float64
-	keeps    bool // its copies survive: it is not out
+	cause    cause.Node
+	seed     uint64 // of rendezvous hashing
+	keeps    bool   // its copies survive: it is not out
 	drains   bool
 	counts   bool // has a share: neither out, draining nor yielding
 	receives bool // counts, and is fit or reluctant: may receive copies for any reason
@@ -29,40 +47,14 @@ type placedNode struct {
 	cramped  bool
 	promised int64 // bytes of the copies that are on their way to its group
 
-	fair        float64 // copies it would hold if all partitions were equal
-	large       float64 // weight of its large copies in the plan so far
-	largeCopies int
-
-	// These count ordinary copies.
-	offset           float64 // that its large copies stand for
-	share            float64 // that it should hold
-	low, tight, high int     // filled up to low; refilled up to tight, if necessary to high; drained down to high
-	load             int     // that it holds in the plan so far
-
-	primaryFair  float64 // partitions of which it would be primary if all were equal
-	hotPrimaries int
-
-	// These count ordinary primaries.
-	primaryShare            float64 // that it should have
-	primaryLow, primaryHigh int     // hands primaries over down to primaryLow, takes them up to primaryHigh
-	primaries               int
-}
-
-// ratio is the node's load after adding more copies, relative to its share.
-func (n *placedNode) ratio(more int) float64 {
-	if n.share+n.offset == 0 {
-		return math.Inf(1)
-	}
-	return (float64(n.load+more) + n.offset) / (n.share + n.offset)
+	copies, primaries quota
+	large             float64 // weight of its large copies in the plan so far
 }
 
 // count notes that n has gained (1) or lost (-1) a copy of part.
 func (n *placedNode) count(part *placedPartition, change int) {
-	if part.large == 0 {
-		n.load += change
-		return
-	}
-	n.large, n.largeCopies = n.large+float64(change)*part.large, n.largeCopies+change
+	n.copies.count(part.large, change)
+	n.large += float64(change) * part.large
 }
 
 // takes reports whether n may get a copy of part for any reason.
@@ -95,12 +87,11 @@ type placedPartition struct {
 	complete bool  // the same, and none is joining: one copy may move
 	evicted  bool  // a copy with data has moved in this plan
 	offline  bool
-	reason   Reason
 
 	hot, large float64 // its weights; 0: it is ordinary
 	home       int32   // group, or none
 	homing     bool    // a copy moves there in this plan, or is moving
-	lead       int32   // of a hot partition, or none; see hot.go
+	lead       int32   // of a hot partition, or none
 }
 
 const none = int32(-1)
@@ -116,7 +107,7 @@ type placer struct {
 	held       [][]int32 // sorted partitions of each node, see indexCopies; nil until a step needs them
 	copies     int       // of each partition: Settings.Replicas, or fewer if there are fewer nodes
 	preferred  []NodeID
-	rendezvous *rendezvous
+	even       bool // all nodes with a share have the same one
 	initial    bool // nothing is stored yet, so every copy counts as caught up
 	costs      []float64
 
@@ -139,9 +130,7 @@ func newPlacer(settings Settings, members []Member, options PlanOptions, initial
 		if p.nodes[i].keeps && !p.nodes[i].drains {
 			counting = append(counting, p.nodes[i].replica.Node)
 		}
-		if p.nodes[i].keeps {
-			keeping++
-		}
+		keeping += oneIf(p.nodes[i].keeps)
 	}
 	if p.preferred == nil && len(counting) > 0 {
 		owners, err := Preferred(counting, settings.Partitions)
@@ -157,10 +146,13 @@ func newPlacer(settings Settings, members []Member, options PlanOptions, initial
 	p.copies = min(int(settings.Replicas), keeping)
 	p.partitions = make([]placedPartition, settings.Partitions)
 	p.setBounds()
+	p.even = true
+	first := 0.0
 	for i := range p.nodes {
-		p.nodes[i].fair = p.nodes[i].share
+		q := &p.nodes[i].copies
+		q.fair, first = q.share, cmp.Or(first, q.share)
+		p.even = p.even && (q.share == 0 || q.share == first)
 	}
-	p.rendezvous = newRendezvous(p.nodes)
 	p.costs = make([]float64, len(p.nodes))
 	for i := range p.partitions {
 		owner := none
@@ -193,10 +185,6 @@ func (p *placer) addNodes(settings Settings, members []Member, options PlanOptio
 		}
 		p.index[m.Node] = int32(i)
 		zone, machine := failureDomains(&m)
-		weight := m.Weight
-		if weight == 0 {
-			weight = DefaultWeight
-		}
 		keeps, drains, standing := !slices.Contains(options.Out, m.Node), m.State == MemberDraining, m.Standing()
 		switch {
 		case !keeps:
@@ -214,7 +202,9 @@ func (p *placer) addNodes(settings Settings, members []Member, options PlanOptio
 			zone:     zones.of(zone),
 			group:    none,
 			machine:  machines.of(machine),
-			weight:   float64(weight),
+			seed:     xxhash.Sum64String(string(m.Node)),
+			copies:   quota{weight: float64(cmp.Or(m.Weight, DefaultWeight))},
+			cause:    cause.Node{Leaves: !counts},
 			keeps:    keeps,
 			drains:   drains,
 			counts:   counts,
@@ -224,6 +214,7 @@ func (p *placer) addNodes(settings Settings, members []Member, options PlanOptio
 			room:     room,
 			alive:    keeps && m.State != MemberDown,
 		}
+		p.nodes[i].cause.Zone, p.nodes[i].cause.Machine = SplitZone(m.Zone)
 	}
 	p.zones, p.machines = len(zones), len(machines)
 	return nil
@@ -264,25 +255,23 @@ func (p *placer) find(id NodeID) int32 {
 // gets fewer ordinary ones.
 func (p *placer) setBounds() {
 	for i := range p.nodes {
-		p.nodes[i].offset = p.large.inUnits(p.nodes[i].large)
+		p.nodes[i].copies.offset = p.large.inUnits(p.nodes[i].large)
 	}
-	fillMachineShares(p.nodes, p.zones, p.machines, p.replicas, len(p.partitions)-len(p.large.parts))
+	p.fillMachineShares(len(p.partitions) - len(p.large.parts))
 	for i := range p.nodes {
-		n := &p.nodes[i]
-		n.low, n.tight, n.high = bounds(n.share, n.offset, slack)
-		if p.initial { // an even layout costs no moves
-			n.low, n.tight, n.high = bounds(n.share, n.offset, 0)
-		}
+		p.nodes[i].copies.setBounds(p.slack())
 	}
 }
 
-// bounds returns the bounds of a share. The slack applies to the share and the offset together.
-func bounds(share, offset, slack float64) (low, tight, high int) {
-	if share == 0 {
-		return 0, 0, 0
+// slack is that of copies. The first layout has none, because evenness costs no moves there.
+func (p *placer) slack() float64 { return slack * float64(oneIf(!p.initial)) }
+
+// survivor returns the node of r, or none if that copy is lost.
+func (p *placer) survivor(r Replica) int32 {
+	if at := p.find(r.Node); at != none && p.nodes[at].keeps && p.nodes[at].replica == r {
+		return at
 	}
-	whole := share + offset
-	return int(math.Floor(float64(whole*(1-slack)) - offset)), int(math.Ceil(share)), int(math.Ceil(float64(whole*(1+slack)) - offset))
+	return none
 }
 
 // load reads the surviving copies and the joiners of all partitions into the plan.
@@ -292,14 +281,12 @@ func (p *placer) load(partitions []Partition) {
 		alive := 0
 		to.holders = make([]holder, 0, max(len(from.InSync), p.copies)+1)
 		for _, r := range from.InSync {
-			at := p.find(r.Node)
-			if at == none || !p.nodes[at].keeps || p.nodes[at].replica != r {
+			at := p.survivor(r)
+			if at == none {
 				continue
 			}
 			to.holders = append(to.holders, holder{node: at, data: true})
-			if p.nodes[at].alive {
-				alive++
-			}
+			alive += oneIf(p.nodes[at].alive)
 			if r == from.Primary {
 				to.primary = at
 			}
@@ -310,7 +297,7 @@ func (p *placer) load(partitions []Partition) {
 		}
 		to.enough, to.complete = alive >= p.copies, alive >= p.copies
 		for _, r := range from.Joining {
-			if at := p.find(r.Node); at != none && p.nodes[at].keeps && !p.nodes[at].drains && p.nodes[at].replica == r && !to.holds(at) {
+			if at := p.survivor(r); at != none && !p.nodes[at].drains && !to.holds(at) {
 				to.holders, to.complete = append(to.holders, holder{node: at, coming: true}), false
 				p.nodes[at].reserve(to.bytes)
 			}
@@ -364,30 +351,45 @@ func (p *placer) target(now []Partition) *Target {
 		start := len(arena)
 		for _, h := range from.holders {
 			arena = append(arena, p.nodes[h.node].replica)
+			to.Later += oneIf(from.homing && p.borrowed(from, h.node))
 		}
 		to.Holders = arena[start:len(arena):len(arena)]
 		to.Primary = p.nodes[from.primary].replica
 		if from.lead != none {
 			to.Lead = p.nodes[from.lead].replica
 		}
-		for _, h := range from.holders {
-			to.Later += oneIf(from.homing && p.borrowed(from, h.node))
-		}
-		to.Reason = from.reason
-		if to.Reason == ReasonNone && now != nil && to.Primary != now[i].Primary {
-			to.Reason = ReasonLead
+		if now != nil {
+			to.Reason = p.reason(to, &now[i])
 		}
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		t.Nodes[i] = NodeTarget{
-			Node: n.replica.Node, Share: n.share + float64(n.largeCopies), Copies: n.load + n.largeCopies,
-			Primaries: n.primaries + n.hotPrimaries, Cramped: n.cramped,
-			BytesShare: n.fair / float64(len(p.partitions)), LoadShare: n.primaryFair / float64(len(p.partitions)),
+			Node: n.replica.Node, Share: n.copies.share + float64(n.copies.heavy), Copies: n.copies.load + n.copies.heavy,
+			Primaries: n.primaries.load + n.primaries.heavy, Cramped: n.cramped,
+			BytesShare: n.copies.fair / float64(len(p.partitions)), LoadShare: n.primaries.fair / float64(len(p.partitions)),
 		}
-		if n.load < n.low || n.load > n.high {
-			t.Nodes[i].Off = int(math.Ceil(math.Abs(float64(n.load) - n.share)))
+		if n.copies.lacks() || n.copies.exceeds() {
+			t.Nodes[i].Off = int(math.Ceil(math.Abs(float64(n.copies.load) - n.copies.share)))
 		}
 	}
 	return t
+}
+
+// reason returns why a partition should change to its placement.
+func (p *placer) reason(placed *Placement, now *Partition) Reason {
+	adds, drops := placed.Adds(now), placed.Drops(now)
+	switch {
+	case len(adds)+len(drops) == 0:
+		return ReasonLead * Reason(oneIf(placed.Primary != now.Primary))
+	case len(adds) > len(drops) && len(now.InSync) < p.copies:
+		return ReasonRepair
+	}
+	from := slices.Concat(drops, now.InSync)[0] // a single copy stays until its successor has the data
+	return Reason(cause.OfMove(from, append(adds, from)[0], now.InSync, func(r Replica) *cause.Node {
+		if at := p.survivor(r); at != none {
+			return &p.nodes[at].cause
+		}
+		return nil
+	}))
 }

@@ -13,7 +13,7 @@ var (
 	ErrTooFewMembers = errors.New("ring: too few storage nodes")
 )
 
-// Reason says why a partition's target differs from its current state. If there are several reasons, it is the lowest.
+// Reason says why a partition's target differs from its current state.
 // Steps should be taken in the order of their reasons.
 type Reason uint8
 
@@ -143,18 +143,25 @@ type PlanOptions struct {
 //
 // If each plan is carried out before the next one is made, nothing is left to move after a few rounds.
 func Plan(t *Table, options PlanOptions) (*Target, error) {
-	if !t.Formed() {
-		return nil, ErrNotFormed
-	}
-	p, err := newPlacer(t.Settings, t.Members, options, false)
+	p, err := placerOf(t, options)
 	if err != nil {
 		return nil, err
 	}
-	p.load(t.Partitions)
 	p.run(t)
 	target := p.target(t.Partitions)
 	target.Version = t.Version
 	return target, nil
+}
+
+func placerOf(t *Table, options PlanOptions) (*placer, error) {
+	if !t.Formed() {
+		return nil, ErrNotFormed
+	}
+	p, err := newPlacer(t.Settings, t.Members, options, false)
+	if err == nil {
+		p.load(t.Partitions)
+	}
+	return p, err
 }
 
 // Leaders returns the replica that should be primary of each partition, by the rules of Plan, with all copies where
@@ -162,14 +169,10 @@ func Plan(t *Table, options PlanOptions) (*Target, error) {
 // partition without a surviving copy, the result is the current primary. If each result is carried out before the next
 // call, nothing is left to move after a few rounds.
 func Leaders(t *Table, options PlanOptions) ([]Replica, error) {
-	if !t.Formed() {
-		return nil, ErrNotFormed
-	}
-	p, err := newPlacer(t.Settings, t.Members, options, false)
+	p, err := placerOf(t, options)
 	if err != nil {
 		return nil, err
 	}
-	p.load(t.Partitions)
 	p.levelHot()
 	p.choosePrimaries()
 	leaders := make([]Replica, len(t.Partitions))
@@ -189,12 +192,7 @@ func Initial(settings Settings, members []Member) ([]Partition, error) {
 	if err := settings.Validate(); err != nil {
 		return nil, err
 	}
-	var up []Member
-	for _, m := range members {
-		if m.State == MemberUp {
-			up = append(up, m)
-		}
-	}
+	up := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return m.State != MemberUp })
 	slices.SortFunc(up, func(a, b Member) int { return compareMember(a, b.Node) })
 	if len(up) < int(settings.MinInSync) {
 		return nil, fmt.Errorf("%w: %d up, min_insync is %d", ErrTooFewMembers, len(up), settings.MinInSync)

@@ -23,34 +23,31 @@ func (p *placer) chooseHomes() {
 
 // setGroupBounds is setBounds for groups.
 func (p *placer) setGroupBounds() {
-	shares, all := make([]placedNode, len(p.groups)), make([]int, len(p.groups))
+	ordinary, quotas := float64(len(p.partitions)-len(p.large.parts)), make([]*quota, len(p.groups))
 	for i := range p.groups {
-		shares[i].weight, all[i] = p.groups[i].fair, i
+		g := &p.groups[i]
+		g.weight, g.offset, g.most, quotas[i] = g.fair, 0, ordinary, &g.quota
 	}
 	for _, part := range p.large.parts {
 		if part.home != none {
-			shares[part.home].offset += p.large.inUnits(part.large)
+			p.groups[part.home].offset += p.large.inUnits(part.large)
 		}
 	}
-	ordinary := float64(len(p.partitions) - len(p.large.parts))
-	pourOver(shares, all, ordinary, func(int) float64 { return ordinary })
-	for i := range p.groups {
-		g := &p.groups[i]
-		g.share = shares[i].share
-		g.low, g.tight, g.high = bounds(g.share, shares[i].offset, slack*float64(oneIf(!p.initial)))
+	pourOver(quotas, ordinary)
+	for _, g := range quotas {
+		g.setBounds(p.slack())
 		g.low = min(g.low+1, int(g.share)) // so that each of its nodes can reach its own lower bound
 	}
 }
 
-func (g *group) ratio() float64 { return float64(g.load+1) / g.share }
+// fullness is the load with one more partition, relative to the share. It ignores large partitions.
+func (g *group) fullness() float64 { return float64(g.load+1) / g.share }
 
 func (p *placer) setHome(part *placedPartition, home int32) {
-	if part.large == 0 {
-		if part.home != none {
-			p.groups[part.home].load--
-		}
-		p.groups[home].load++
+	if part.home != none {
+		p.groups[part.home].count(part.large, -1)
 	}
+	p.groups[home].count(part.large, 1)
 	p.promise(part, -part.bytes)
 	part.home = home
 	p.promise(part, part.bytes)
@@ -86,7 +83,7 @@ func (p *placer) findHomes() {
 			best, most := none, 0
 			for _, h := range part.holders {
 				if g := p.nodes[h.node].group; g != none && p.groups[g].fair > 0 {
-					if count := p.copiesIn(part, g); count > most || count == most && p.groups[g].ratio() < p.groups[best].ratio() {
+					if count := p.copiesIn(part, g); count > most || count == most && p.groups[g].fullness() < p.groups[best].fullness() {
 						best, most = g, count
 					}
 				}
@@ -126,11 +123,7 @@ func (p *placer) groupsWithCopies(part *placedPartition) iter.Seq[int32] {
 }
 
 func (p *placer) preferredGroup(part *placedPartition) iter.Seq[int32] {
-	return func(yield func(int32) bool) {
-		if g := p.groupOfOwner(part); g != none {
-			yield(g)
-		}
-	}
+	return slices.Values(slices.DeleteFunc([]int32{p.groupOfOwner(part)}, func(g int32) bool { return g == none }))
 }
 
 func (p *placer) allGroups(*placedPartition) iter.Seq[int32] {
@@ -142,7 +135,7 @@ func (p *placer) allGroups(*placedPartition) iter.Seq[int32] {
 func (p *placer) emptiest(groups iter.Seq[int32], may func(int32) bool) int32 {
 	best := none
 	for g := range groups {
-		if (best == none || p.groups[g].ratio() < p.groups[best].ratio()) && may(g) {
+		if (best == none || p.groups[g].fullness() < p.groups[best].fullness()) && may(g) {
 			best = g
 		}
 	}
@@ -193,8 +186,7 @@ func (p *placer) levelHeavyHomes(parts []*placedPartition, weight func(*placedPa
 				}
 			})
 			if found {
-				s.take(next.part, from)
-				s.put(next.part, next.to)
+				s.move(next)
 				p.setHome(next.part, next.to)
 			}
 			return found

@@ -33,7 +33,7 @@ func TestShares(t *testing.T) {
 		require.NoError(t, err)
 		shares := make(map[NodeID]float64)
 		for i := range p.nodes {
-			shares[p.nodes[i].replica.Node] = p.nodes[i].share
+			shares[p.nodes[i].replica.Node] = p.nodes[i].copies.share
 		}
 		return shares
 	}
@@ -68,10 +68,10 @@ func TestSharesAddUpAndFit(t *testing.T) {
 		zoneSizes := make([]int, p.zones)
 		for i := range p.nodes {
 			n := &p.nodes[i]
-			require.LessOrEqual(t, n.share, 256.0)
-			require.Positive(t, n.share)
-			total += n.share
-			byZone[n.zone] += n.share
+			require.LessOrEqual(t, n.copies.share, 256.0)
+			require.Positive(t, n.copies.share)
+			total += n.copies.share
+			byZone[n.zone] += n.copies.share
 			zoneSizes[n.zone]++
 		}
 		require.InDelta(t, float64(256*min(copies, len(members))), total, 0.01)

@@ -1,6 +1,9 @@
 package ring
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+)
 
 // WholeWeight is the weight of all partitions together.
 const WholeWeight = 1_000_000
@@ -52,10 +55,7 @@ func (p *placer) newHeavySet(s Skew, perPartition int, weightOf func(*placedPart
 		}
 	}
 	slices.SortFunc(set.parts, func(a, b *placedPartition) int {
-		if order := cmpFloat(*weightOf(b), *weightOf(a)); order != 0 {
-			return order
-		}
-		return int(a.id) - int(b.id)
+		return cmp.Or(cmp.Compare(*weightOf(b), *weightOf(a)), cmp.Compare(a.id, b.id))
 	})
 	counting := 0
 	for i := range p.nodes {

@@ -3,6 +3,7 @@ package ring
 import (
 	"cmp"
 	"math"
+	"slices"
 )
 
 // choosePrimaries gives every partition a primary among the holders of the best rank that have its data.
@@ -17,24 +18,19 @@ func (p *placer) choosePrimaries() {
 			part.primary = part.lead
 		}
 		if part.primary != none {
-			p.nodes[part.primary].countPrimary(part, 1)
+			p.nodes[part.primary].primaries.count(part.hot, 1)
 		}
 	}
 	p.eachWithoutPrimary(func(part *placedPartition) {
-		if owner := part.owner; owner != none && p.canBePrimary(part, owner) && p.nodes[owner].primaries < p.nodes[owner].primaryHigh {
+		if owner := part.owner; owner != none && p.canBePrimary(part, owner) && p.nodes[owner].primaries.canTake() {
 			p.setPrimary(part, owner)
 		}
 	})
 	p.eachWithoutPrimary(func(part *placedPartition) {
 		if node := p.fewestPrimaries(part); node != none {
 			p.setPrimary(part, node)
-			return
-		}
-		for _, h := range part.holders { // all are away: take any that has the data
-			if h.data {
-				p.setPrimary(part, h.node)
-				return
-			}
+		} else if at := slices.IndexFunc(part.holders, func(h holder) bool { return h.data }); at >= 0 { // all are away
+			p.setPrimary(part, part.holders[at].node)
 		}
 	})
 	p.returnToOwners()
@@ -57,54 +53,54 @@ func (p *placer) setRanks(counts func(holder) bool) {
 		}
 		partitions[part.rank]++
 	}
-	shareOf := func(n *placedNode) float64 { return cmp.Or(n.fair, 1) } // a node without a share may still have copies
+	shareOf := func(n *placedNode) float64 { return cmp.Or(n.copies.fair, 1) } // a node without a share may still have copies
 	for i := range p.nodes {
 		shares[p.nodes[i].rank] += shareOf(&p.nodes[i])
 	}
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		n.primaryFair = shareOf(n) / shares[n.rank] * partitions[n.rank]
+		n.primaries.fair = shareOf(n) / shares[n.rank] * partitions[n.rank]
 	}
 }
 
 // setPrimaryShares sets how many ordinary primaries each node should have.
 func (p *placer) setPrimaryShares() {
 	p.setRanks(func(h holder) bool { return h.data })
-	shares := make([]placedNode, len(p.nodes))
 	for i := range p.nodes {
-		shares[i].weight, shares[i].share = p.nodes[i].primaryFair, p.nodes[i].primaryFair
+		q := &p.nodes[i].primaries
+		q.weight, q.share = q.fair, q.fair
 	}
 	if len(p.hot.parts)+len(p.large.parts) > 0 {
-		p.makeUpForHeavy(shares)
+		p.makeUpForHeavy()
 	}
 	for i := range p.nodes {
-		n, share, offset := &p.nodes[i], shares[i].share, shares[i].offset
-		low, tight, high := bounds(share, offset, slack)
+		q := &p.nodes[i].primaries
+		q.setBounds(slack)
 		// With few partitions, rounding up would let a node be primary of far more than 1.10 of its share.
-		n.primaryShare, n.primaryLow, n.primaryHigh = share, low, min(high, max(tight, int(float64((share+offset)*(1+2*slack))-offset)))
+		q.high = min(q.high, max(q.tight, int(float64((q.share+q.offset)*(1+2*slack))-q.offset)))
 	}
 }
 
 // makeUpForHeavy corrects the shares of ordinary primaries. A node with hot partitions gets fewer. So does one that has few ordinary
 // copies beside its large ones.
-func (p *placer) makeUpForHeavy(shares []placedNode) {
-	ordinary, able, ofRank := map[int]float64{}, make([]float64, len(p.nodes)), map[int][]int{}
+func (p *placer) makeUpForHeavy() {
+	ordinary, ofRank := map[int]float64{}, map[int][]*quota{}
 	for i := range p.partitions {
 		switch part := &p.partitions[i]; {
 		case part.lead != none:
-			shares[part.lead].offset += p.hot.inUnits(part.hot)
+			p.nodes[part.lead].primaries.offset += p.hot.inUnits(part.hot)
 		case part.hot == 0:
 			ordinary[part.rank]++
 			for _, h := range part.holders {
-				able[h.node] += float64(oneIf(h.data && p.nodes[h.node].rank == part.rank))
+				p.nodes[h.node].primaries.most += float64(oneIf(h.data && p.nodes[h.node].rank == part.rank))
 			}
 		}
 	}
 	for i := range p.nodes {
-		ofRank[p.nodes[i].rank] = append(ofRank[p.nodes[i].rank], i)
+		ofRank[p.nodes[i].rank] = append(ofRank[p.nodes[i].rank], &p.nodes[i].primaries)
 	}
-	for rank, nodes := range ofRank {
-		pourOver(shares, nodes, ordinary[rank], func(node int) float64 { return able[node] })
+	for rank, quotas := range ofRank {
+		pourOver(quotas, ordinary[rank])
 	}
 }
 
@@ -118,23 +114,15 @@ func (p *placer) eachWithoutPrimary(f func(*placedPartition)) {
 
 func (p *placer) setPrimary(part *placedPartition, node int32) {
 	if part.primary != none {
-		p.nodes[part.primary].countPrimary(part, -1)
+		p.nodes[part.primary].primaries.count(part.hot, -1)
 	}
 	part.primary = node
-	p.nodes[node].countPrimary(part, 1)
-}
-
-func (n *placedNode) countPrimary(part *placedPartition, change int) {
-	if part.hot > 0 {
-		n.hotPrimaries += change
-	} else {
-		n.primaries += change
-	}
+	p.nodes[node].primaries.count(part.hot, 1)
 }
 
 // canBePrimary reports whether node has part's data in the plan and may become primary.
 func (p *placer) canBePrimary(part *placedPartition, node int32) bool {
-	return p.nodes[node].mayLead(part) && part.hasData(node)
+	return p.nodes[node].mayLead(part) && part.holder(node).data
 }
 
 // mayLead reports whether n answers, and no holder of part has a better rank.
@@ -151,7 +139,7 @@ func (p *placer) fewestPrimaries(part *placedPartition) int32 {
 		if !h.data || !n.mayLead(part) {
 			continue
 		}
-		r := float64(n.primaries+1) / n.primaryShare
+		r := float64(n.primaries.load+1) / n.primaries.share
 		if best == none || r < ratio || r == ratio && h.node < best {
 			best, ratio = h.node, r
 		}
@@ -170,7 +158,7 @@ func (p *placer) returnToOwners() {
 				continue
 			}
 			giver, taker := &p.nodes[part.primary], &p.nodes[part.owner]
-			if taker.primaries < taker.primaryHigh && giver.primaries > giver.primaryLow {
+			if taker.primaries.canTake() && giver.primaries.canGive() {
 				p.setPrimary(part, part.owner)
 				returned = true
 			}
@@ -185,7 +173,7 @@ func (p *placer) fillPrimaries() {
 		part := &p.partitions[i]
 		for _, h := range part.holders {
 			giver, taker := &p.nodes[part.primary], &p.nodes[h.node]
-			if part.hot == 0 && taker.primaries < taker.primaryLow && giver.primaries > giver.primaryLow && p.canBePrimary(part, h.node) {
+			if part.hot == 0 && taker.primaries.lacks() && giver.primaries.canGive() && p.canBePrimary(part, h.node) {
 				p.setPrimary(part, h.node)
 			}
 		}
@@ -203,7 +191,7 @@ func (p *placer) levelPrimaries() {
 	}
 	noShare, noRoom := make([]bool, len(p.nodes)), make([]bool, len(p.nodes))
 	for i := range p.nodes {
-		for n := &p.nodes[i]; n.standing < StandingAway && n.primaries > n.primaryHigh; {
+		for n := &p.nodes[i]; n.standing < StandingAway && n.primaries.exceeds(); {
 			if !p.passOn(int32(i), primaryOf, false, noShare) && !p.passOn(int32(i), primaryOf, true, noRoom) {
 				break
 			}
@@ -237,8 +225,11 @@ func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool, d
 					continue
 				}
 				came[h.node] = handover{at, part}
-				if n := &p.nodes[h.node]; float64(n.primaries+1) <= n.primaryShare || need && n.primaries < n.primaryHigh {
-					p.shift(node, h.node, came, primaryOf)
+				if n := &p.nodes[h.node]; float64(n.primaries.load+1) <= n.primaries.share || need && n.primaries.canTake() {
+					for to := h.node; to != node; to = came[to].from {
+						p.setPrimary(came[to].part, to)
+						primaryOf[to] = append(primaryOf[to], came[to].part) // its giver lists it too, and skips it
+					}
 					return true
 				}
 				queue = append(queue, h.node)
@@ -249,11 +240,4 @@ func (p *placer) passOn(node int32, primaryOf [][]*placedPartition, need bool, d
 		deadEnds[at] = true
 	}
 	return false
-}
-
-func (p *placer) shift(first, last int32, came []handover, primaryOf [][]*placedPartition) {
-	for at := last; at != first; at = came[at].from {
-		p.setPrimary(came[at].part, at)
-		primaryOf[at] = append(primaryOf[at], came[at].part) // its giver lists it too, and passOn skips it there
-	}
 }

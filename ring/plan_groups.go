@@ -5,18 +5,13 @@ import (
 	"slices"
 )
 
-// With groups, each partition has a home group (homes.go), and its copies prefer the nodes of that group. Zones, standing and room come
+// With groups, each partition has a home group (plan_homes.go), and its copies prefer the nodes of that group. Zones, standing and room come
 // first. A copy on a node of another group is borrowed. It returns when a node at home can take it.
 
 // group is a group of nodes in the working state of Plan.
 type group struct {
 	nodes []int32
-	fair  float64 // partitions that it would be the home of if all were equal
-
-	// These count ordinary partitions, as the fields of placedNode do.
-	share            float64
-	low, tight, high int
-	load             int
+	quota // of the partitions whose home it is
 }
 
 // addGroups finds the groups and their shares. With fewer than two that can hold partitions, the plan has no groups.
@@ -71,7 +66,7 @@ func (p *placer) within(g *group, partitions float64, perZone []int) (copies flo
 		if !slices.Contains(zones, n.zone) {
 			zones = append(zones, n.zone)
 		}
-		unlimited[n.zone] += min(partitions, n.fair)
+		unlimited[n.zone] += min(partitions, n.copies.fair)
 	}
 	for _, zone := range zones {
 		copies += min(unlimited[zone], float64(perZone[zone])*partitions)
@@ -94,18 +89,15 @@ func (p *placer) capacity(g *group, perZone []int) float64 {
 // classify marks the nodes of g whose shares differ from what the group gives them, because of their weights or zones.
 func (p *placer) classify(g *group, perZone []int) {
 	_, unlimited := p.within(g, g.fair, perZone)
-	own := make([]placedNode, len(g.nodes))
-	list := make([]int, len(g.nodes))
+	own := make([]*quota, len(g.nodes))
 	for at, i := range g.nodes {
-		own[at].weight, list[at] = p.nodes[i].fair, at
+		zone, fair := p.nodes[i].zone, p.nodes[i].copies.fair
+		own[at] = &quota{weight: fair, most: g.fair * min(1, float64(perZone[zone])*min(g.fair, fair)/max(unlimited[zone], 1e-9))}
 	}
-	pourOver(own, list, float64(p.copies)*g.fair, func(at int) float64 {
-		n := &p.nodes[g.nodes[at]]
-		return g.fair * min(1, float64(perZone[n.zone])*min(g.fair, n.fair)/max(unlimited[n.zone], 1e-9))
-	})
+	pourOver(own, float64(p.copies)*g.fair)
 	for at, i := range g.nodes {
 		n := &p.nodes[i]
-		n.lends, n.overflows = own[at].share < n.fair*(1-slack/2), own[at].share > n.fair*(1+slack/2)
+		n.lends, n.overflows = own[at].share < n.copies.fair*(1-slack/2), own[at].share > n.copies.fair*(1+slack/2)
 	}
 }
 
@@ -141,31 +133,39 @@ func (p *placer) goHome() {
 
 // returnCopy moves the borrowed copy that part needs least, of those that can return. It reports whether there is one.
 func (p *placer) returnCopy(part *placedPartition) bool {
-	from, to := holder{node: none}, none
-	for _, h := range part.holders {
-		if p.borrowed(part, h.node) && p.movable(part, h) && (from.node == none || p.lessNeeded(part, h, from)) {
-			if place := p.placeAtHome(part, h.node); place != none {
-				from, to = h, place
-			}
+	to := none
+	from := p.leastNeeded(part, func(h holder) bool {
+		if !p.borrowed(part, h.node) || !p.movable(part, h) {
+			return false
 		}
-	}
+		place := p.placeAtHome(part, h.node)
+		if place != none {
+			to = place
+		}
+		return place != none
+	})
 	if to != none {
-		p.replace(part, from.node, to, ReasonBalance)
+		p.replace(part, from.node, to)
 	}
 	part.homing = part.homing || to != none || part.enough && (!part.complete || part.evicted)
 	return to != none
 }
 
-// placeAtHome returns the emptiest node at home that can take the copy on from, or none. A copy that mayBalance has sent away returns
-// only if both nodes stay within their bounds. Otherwise the two rules would undo each other.
+// mayReturn reports whether an ordinary copy may move home to a node that then has so many more. A copy that mayBalance has sent away
+// returns only if both nodes stay within their bounds. Otherwise the two rules would undo each other.
+func mayReturn(borrower, home *placedNode, more int) bool {
+	return !borrower.lends && !home.overflows || borrower.copies.canGive() && home.copies.load+more <= home.copies.high
+}
+
+// placeAtHome returns the emptiest node at home that can take the copy on from, or none.
 func (p *placer) placeAtHome(part *placedPartition, from int32) int32 {
 	best, least, giver := none, math.Inf(1), &p.nodes[from]
 	for _, to := range p.groups[part.home].nodes {
 		n := &p.nodes[to]
-		ratio := n.ratio(1)
+		ratio := n.copies.ratio(1)
 		if part.large > 0 {
 			ratio = n.largeRatio(part.large)
-		} else if (giver.lends || n.overflows) && (giver.load <= giver.low || n.load >= n.high) {
+		} else if !mayReturn(giver, n, 1) {
 			continue
 		}
 		if (best == none || ratio < least) && !part.holds(to) && p.keepsSpread(part, from, to) && n.takes(part) {

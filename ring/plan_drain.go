@@ -11,15 +11,12 @@ func (p *placer) drainHigh() {
 		if !n.counts {
 			continue
 		}
-		for round := 0; round < drainRounds && n.load > n.high; round++ {
-			for j := range p.partitions {
-				if n.load <= n.high {
-					break
-				}
+		for round := range drainRounds {
+			for j := 0; j < len(p.partitions) && n.copies.exceeds(); j++ {
 				p.drainCopy(&p.partitions[j], int32(i), round)
 			}
 		}
-		for n.load > n.high && p.drainOver(int32(i)) {
+		for n.copies.exceeds() && p.drainOver(int32(i)) {
 			continue // terminates: each call lowers the load
 		}
 	}
@@ -35,18 +32,13 @@ const (
 )
 
 func (p *placer) drainCopy(part *placedPartition, node int32, round int) {
-	for _, h := range part.holders {
-		if h.node != node {
-			continue
-		}
-		added, led := !h.data || p.initial, part.primary == node
-		if round == drainAdded && !added || round != drainLed && led || part.pinned(node) || !p.movable(part, h) {
-			return
-		}
-		if to := p.taker(part, node, round >= drainToHigh); to != none {
-			p.replace(part, node, to, ReasonBalance)
-		}
+	h := part.holder(node)
+	added, led := !h.data || p.initial, part.primary == node
+	if h.node == none || round == drainAdded && !added || round != drainLed && led || part.pinned(node) || !p.movable(part, h) {
 		return
+	}
+	if to := p.taker(part, node, round >= drainToHigh); to != none {
+		p.replace(part, node, to)
 	}
 }
 
@@ -56,17 +48,17 @@ func (p *placer) taker(part *placedPartition, from int32, need bool) int32 {
 	best, ratio := none, 0.0
 	for i := range p.nodes {
 		n := &p.nodes[i]
-		if !n.hasRoom(need) || part.holds(int32(i)) || !n.takes(part) || !p.mayBalance(part, from, int32(i)) {
+		if !n.copies.hasRoom(need) || part.holds(int32(i)) || !n.takes(part) || !p.mayBalance(part, from, int32(i)) {
 			continue
 		}
-		if r := n.ratio(1); best == none || r < ratio {
+		if r := n.copies.ratio(1); best == none || r < ratio {
 			best, ratio = int32(i), r
 		}
 	}
 	return best
 }
 
-func (n *placedNode) hasRoom(need bool) bool { return n.load < n.tight || need && n.load < n.high }
+func (q *quota) hasRoom(need bool) bool { return q.load < q.tight || need && q.canTake() }
 
 // drainOver lowers the load of node by one, along the shortest chain of moves to a node with room. If zones or
 // co-holders rule out a direct move, a third node takes the copy and passes on another. drainOver reports whether there
@@ -94,8 +86,10 @@ func (p *placer) drainOver(node int32) bool {
 					continue
 				}
 				came[to] = handover{at, part}
-				if p.nodes[to].hasRoom(true) {
-					p.moveAlong(to, node, came)
+				if p.nodes[to].copies.hasRoom(true) {
+					for ; to != node; to = came[to].from {
+						p.replace(came[to].part, came[to].from, to)
+					}
 					return true
 				}
 				queue = append(queue, to)
@@ -112,7 +106,7 @@ func (p *placer) receivers(but int32) (nodes []int32, room bool) {
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.receives && int32(i) != but {
 			nodes = append(nodes, int32(i))
-			room = room || n.hasRoom(true)
+			room = room || n.copies.hasRoom(true)
 		}
 	}
 	return nodes, room
@@ -127,7 +121,7 @@ func (p *placer) indexCopies() {
 	}
 	p.held = make([][]int32, len(p.nodes))
 	for i := range p.nodes {
-		p.held[i] = make([]int32, 0, p.nodes[i].load+1)
+		p.held[i] = make([]int32, 0, p.nodes[i].copies.load+1)
 	}
 	for i := range p.partitions {
 		for _, h := range p.partitions[i].holders {
@@ -153,26 +147,14 @@ func (p *placer) noteCopy(id PartitionID, node int32, has bool) {
 // canGive reports whether node holds a copy of part that may move. The primary's copy may move only if partitions have
 // a single copy.
 func (p *placer) canGive(part *placedPartition, node int32) bool {
-	if part.offline || part.primary == node && p.copies > 1 || part.pinned(node) {
-		return false
-	}
-	h, holds := part.holder(node)
-	return holds && p.movable(part, h)
+	h := part.holder(node)
+	return h.node != none && (part.primary != node || p.copies == 1) && !part.pinned(node) && p.movable(part, h)
 }
 
 // onChain reports whether the chain to node already moves part. A partition may move only once.
 func onChain(came []handover, node int32, part *placedPartition) bool {
-	for came[node].part != nil {
-		if came[node].part == part {
-			return true
-		}
+	for came[node].part != nil && came[node].part != part {
 		node = came[node].from
 	}
-	return false
-}
-
-func (p *placer) moveAlong(last, first int32, came []handover) {
-	for at := last; at != first; at = came[at].from {
-		p.replace(came[at].part, came[at].from, at, ReasonBalance)
-	}
+	return came[node].part == part
 }

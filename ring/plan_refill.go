@@ -2,6 +2,7 @@ package ring
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
@@ -29,7 +30,7 @@ func (p *placer) refill() {
 func (p *placer) refillAlike(partitions []*placedPartition) {
 	for _, part := range partitions {
 		if len(part.holders) < p.copies && p.suits(part, part.owner) {
-			p.add(part, part.owner, ReasonRepair)
+			p.add(part, part.owner)
 		}
 	}
 	for _, part := range partitions {
@@ -41,7 +42,7 @@ func (p *placer) refillAlike(partitions []*placedPartition) {
 			if node == none {
 				break // every node that may receive copies has one; a later plan tries again
 			}
-			p.add(part, node, ReasonRepair)
+			p.add(part, node)
 		}
 	}
 }
@@ -50,11 +51,11 @@ func (p *placer) refillAlike(partitions []*placedPartition) {
 // and be not much fuller than another possible node. So a node that returns with an empty disk gets its copies back before
 // others get more.
 func (p *placer) suits(part *placedPartition, node int32) bool {
-	if node == none || part.large > 0 || p.borrowed(part, node) || p.nodes[node].load >= p.nodes[node].high || part.holds(node) || !p.nodes[node].takes(part) {
+	if node == none || part.large > 0 || p.borrowed(part, node) || !p.nodes[node].copies.canTake() || part.holds(node) || !p.nodes[node].takes(part) {
 		return false
 	}
 	leaving := p.draining(part)
-	crowding, full := p.crowding(part, node, leaving), p.nodes[node].ratio(0)-slack
+	crowding, full := p.crowding(part, node, leaving), p.nodes[node].copies.ratio(0)-slack
 	if p.initial {
 		full = 0
 	}
@@ -63,7 +64,7 @@ func (p *placer) suits(part *placedPartition, node int32) bool {
 	}
 	for i := range p.nodes {
 		if n := &p.nodes[i]; !part.holds(int32(i)) && n.takes(part) {
-			if other := p.crowding(part, int32(i), leaving); other < crowding || other == crowding && n.ratio(0) < full {
+			if other := p.crowding(part, int32(i), leaving); other < crowding || other == crowding && n.copies.ratio(0) < full {
 				return false
 			}
 		}
@@ -90,7 +91,7 @@ func (p *placer) rank(part *placedPartition) {
 		switch {
 		case p.nodes[i].standing > StandingAside:
 		case int32(i) == part.owner && !preferred:
-			p.costs[i] = p.rendezvous.cost(part.id, int32(i))
+			p.costs[i] = p.rendezvous(part.id, int32(i))
 		default:
 			p.costs[i] = p.cost(part, int32(i))
 		}
@@ -102,7 +103,7 @@ func (p *placer) cost(part *placedPartition, node int32) float64 {
 	if part.owner == node {
 		return -1
 	}
-	return p.rendezvous.cost(part.id, node)
+	return p.rendezvous(part.id, node)
 }
 
 // pick returns the node that should get a copy of part, or none. The caller must call rank first. Nodes with ample room come
@@ -123,12 +124,12 @@ func (p *placer) pick(part *placedPartition, leaving int32, why Reason) int32 {
 		if tight && (why != ReasonRepair || part.bytes > n.room.Tight) {
 			continue
 		}
-		tier, cost := n.tier(), p.costs[i]
+		tier, cost := n.copies.tier(), p.costs[i]
 		if cost < 0 && tier < 3 {
 			tier = 0
 		}
 		if tier == 3 {
-			cost = n.ratio(1)
+			cost = n.copies.ratio(1)
 		}
 		if part.large > 0 {
 			tier, cost = 0, n.largeRatio(part.large)
@@ -137,7 +138,7 @@ func (p *placer) pick(part *placedPartition, leaving int32, why Reason) int32 {
 			oneIf(tight), oneIf(why == ReasonRepair && !n.receives), p.crowding(part, int32(i), leaving), oneIf(!n.receives),
 			oneIf(p.borrowed(part, int32(i)) || n.overflows && tier == 3), tier,
 		}
-		if best == none || cmp.Or(slices.Compare(order[:], bestOrder[:]), cmpFloat(cost, bestCost)) < 0 {
+		if best == none || cmp.Or(slices.Compare(order[:], bestOrder[:]), cmp.Compare(cost, bestCost)) < 0 {
 			best, bestOrder, bestCost = int32(i), order, cost
 		}
 	}
@@ -151,27 +152,12 @@ func oneIf(b bool) int {
 	return 0
 }
 
-// tier returns how urgently n needs copies: 0 below its lower bound, 1 below its share, 2 below its cap, 3 at its cap.
-func (n *placedNode) tier() int {
-	switch {
-	case n.load < n.low:
-		return 0
-	case n.load < n.tight:
-		return 1
-	case n.load < n.high:
-		return 2
-	}
-	return 3
+// tier returns how urgently q needs partitions: 0 below its lower bound, 1 below its share, 2 below its cap, 3 at its cap.
+func (q *quota) tier() int {
+	return slices.IndexFunc([]int{q.low, q.tight, q.high, math.MaxInt}, func(bound int) bool { return q.load < bound })
 }
 
-func (part *placedPartition) holds(node int32) bool {
-	for _, h := range part.holders {
-		if h.node == node {
-			return true
-		}
-	}
-	return false
-}
+func (part *placedPartition) holds(node int32) bool { return part.holder(node).node != none }
 
 // sameMachine is the crowding by one copy on the same machine. It outweighs all copies in the same zone.
 const sameMachine = 64
@@ -191,65 +177,49 @@ func (p *placer) crowding(part *placedPartition, node, except int32) int {
 	return sum
 }
 
-func (p *placer) add(part *placedPartition, node int32, why Reason) {
+func (p *placer) add(part *placedPartition, node int32) {
 	part.holders = append(part.holders, holder{node: node, data: p.initial})
 	p.noteCopy(part.id, node, true)
 	p.nodes[node].count(part, 1)
 	p.nodes[node].reserve(part.bytes)
-	part.because(why)
 }
 
 // replace moves a copy of part from node from to node to. If partitions have a single copy, the old one stays until the
 // new one has the data. A later plan then drops it as surplus. The load of from counts as if the copy had left.
-func (p *placer) replace(part *placedPartition, from, to int32, why Reason) {
-	if p.copies == 1 && !p.initial && part.hasData(from) {
+func (p *placer) replace(part *placedPartition, from, to int32) {
+	if p.copies == 1 && !p.initial && part.holder(from).data {
 		part.evicted = true
 		p.nodes[from].count(part, -1)
 	} else {
-		p.remove(part, from, why)
+		p.remove(part, from)
 	}
-	p.add(part, to, why)
+	p.add(part, to)
 }
 
-func (part *placedPartition) hasData(node int32) bool {
-	h, _ := part.holder(node)
-	return h.data
-}
-
-func (part *placedPartition) holder(node int32) (h holder, found bool) {
+// holder returns the copy of part on node. If there is none, its node is none.
+func (part *placedPartition) holder(node int32) holder {
 	for _, h := range part.holders {
 		if h.node == node {
-			return h, true
+			return h
 		}
 	}
-	return holder{}, false
+	return holder{node: none}
 }
 
-func (p *placer) remove(part *placedPartition, node int32, why Reason) {
-	for i, h := range part.holders {
-		if h.node == node {
-			part.evicted = part.evicted || h.data && !p.initial
-			if !h.data { // a stored copy frees its space only later
-				p.nodes[node].reserve(-part.bytes)
-			}
-			part.holders = append(part.holders[:i], part.holders[i+1:]...)
-			p.noteCopy(part.id, node, false)
-			break
-		}
+func (p *placer) remove(part *placedPartition, node int32) {
+	h := part.holder(node)
+	part.evicted = part.evicted || h.data && !p.initial
+	if !h.data { // a stored copy frees its space only later
+		p.nodes[node].reserve(-part.bytes)
 	}
+	part.holders = slices.DeleteFunc(part.holders, func(other holder) bool { return other == h })
+	p.noteCopy(part.id, node, false)
 	p.nodes[node].count(part, -1)
 	if part.primary == node {
 		part.primary = none
 	}
 	if part.lead == node {
 		part.lead = none
-	}
-	part.because(why)
-}
-
-func (part *placedPartition) because(why Reason) {
-	if part.reason == ReasonNone || why < part.reason {
-		part.reason = why
 	}
 }
 

@@ -1,0 +1,188 @@
+package ring
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// slack is ε: how far, relative to its share, a node may deviate before copies or primaries move for balance alone.
+const slack = 0.05
+
+// quota says how many partitions of some kind a node or a group should have, and how many it has in the plan so far. The copies of a
+// node, its primaries, and the partitions of a group each have one.
+type quota struct {
+	fair  float64 // what it would get if all partitions were equal
+	heavy int     // heavy partitions that it has; all further fields count ordinary ones
+
+	// pour computes the share from these.
+	weight float64
+	offset float64 // that its heavy partitions stand for
+	most   float64 // that it can have
+
+	share            float64
+	low, tight, high int // filled up to low; refilled up to tight, if necessary to high; drained down to high
+	load             int
+}
+
+// setBounds derives the bounds from the share. The slack applies to the share and the offset together.
+func (q *quota) setBounds(slack float64) {
+	q.low, q.tight, q.high = 0, 0, 0
+	if whole := q.share + q.offset; q.share != 0 {
+		q.low, q.tight = int(math.Floor(float64(whole*(1-slack))-q.offset)), int(math.Ceil(q.share))
+		q.high = int(math.Ceil(float64(whole*(1+slack)) - q.offset))
+	}
+}
+
+// count notes that q has gained (1) or lost (-1) a partition with this weight; 0: an ordinary one.
+func (q *quota) count(weight float64, change int) {
+	if weight > 0 {
+		q.heavy += change
+	} else {
+		q.load += change
+	}
+}
+
+func (q *quota) lacks() bool   { return q.load < q.low }
+func (q *quota) canGive() bool { return q.load > q.low }
+func (q *quota) canTake() bool { return q.load < q.high }
+func (q *quota) exceeds() bool { return q.load > q.high }
+
+// ratio is the load after adding more partitions, relative to the share.
+func (q *quota) ratio(more int) float64 {
+	if q.share+q.offset == 0 {
+		return math.Inf(1)
+	}
+	return (float64(q.load+more) + q.offset) / (q.share + q.offset)
+}
+
+// zoneLevels returns how many copies of one partition each zone should hold: at least low[z] and at most high[z]. This
+// is the most even spread of copies over zones of these sizes (in nodes). Zones fill level by level. A full zone stays
+// full, and the zones that still have room share the last level.
+func zoneLevels(sizes []int, copies int) (low, high []int) {
+	filled := func(level int) (sum int) {
+		for _, n := range sizes {
+			sum += min(n, level)
+		}
+		return sum
+	}
+	level := 0
+	for filled(level) < min(copies, filled(copies)) {
+		level++
+	}
+	low, high = make([]int, len(sizes)), make([]int, len(sizes))
+	for z, n := range sizes {
+		low[z], high[z] = min(n, max(level-1, 0)), min(n, level)
+	}
+	return low, high
+}
+
+// fillShares sets the share of every node: how many of the copies·partitions copies it should hold. Shares follow the
+// weights as far as two limits allow. A node holds a partition at most once, and a zone holds as many copies of each
+// partition as zoneLevels says. So nodes in small zones get more copies, and nodes in large zones get fewer. Without
+// these limits, caps derived from the shares could be impossible to keep.
+//
+// The method is water-filling: the level rises until all copies are placed. zones has the quotas of the nodes that take copies.
+func fillShares(zones [][]*quota, copies, partitions int) {
+	sizes, total := make([]int, len(zones)), 0
+	for z := range zones {
+		sizes[z], total = len(zones[z]), total+len(zones[z])
+	}
+	low, high := zoneLevels(sizes, copies)
+	zoneTotal := func(z int, level float64) float64 {
+		return min(max(sharesAt(level, zones[z]...), float64(low[z]*partitions)), float64(high[z]*partitions))
+	}
+	level := bisect(float64(min(copies, total)*partitions), func(level float64) (sum float64) {
+		for z := range zones {
+			sum += zoneTotal(z, level)
+		}
+		return sum
+	})
+	for z := range zones {
+		pour(zones[z], zoneTotal(z, level))
+	}
+}
+
+// fillMachineShares is fillShares for nodes that may share machines. If there is a machine for each copy, a machine holds a
+// partition at most once, and its nodes divide its share by weight. Otherwise the copies are spread evenly over the machines.
+// The shares then ignore zones. With more than three copies, zones may keep a node from reaching its share.
+func (p *placer) fillMachineShares(partitions int) {
+	zones, onMachine := make([][]*quota, p.zones), make([][]*quota, p.machines)
+	machines, zoneOf, counting := make([]quota, p.machines), make([]int32, p.machines), 0
+	for i := range p.nodes {
+		if n := &p.nodes[i]; n.counts {
+			m := &machines[n.machine]
+			counting += oneIf(m.weight == 0)
+			n.copies.most, m.most = float64(partitions), float64(partitions)
+			m.weight, m.offset, zoneOf[n.machine] = m.weight+n.copies.weight, m.offset+n.copies.offset, n.zone
+			onMachine[n.machine] = append(onMachine[n.machine], &n.copies)
+		}
+	}
+	if counting < p.replicas && p.machines < len(p.nodes) {
+		fillShares(onMachine, p.replicas, partitions)
+		return
+	}
+	for m := range machines {
+		if machines[m].weight > 0 {
+			zones[zoneOf[m]] = append(zones[zoneOf[m]], &machines[m])
+		}
+	}
+	fillShares(zones, p.replicas, partitions)
+	for m := range machines {
+		pour(onMachine[m], machines[m].share)
+	}
+}
+
+// sharesAt returns what the quotas get together if the water has this level. Their offsets lie beneath.
+func sharesAt(level float64, quotas ...*quota) (sum float64) {
+	for _, q := range quotas {
+		sum += min(q.most, max(float64(level*q.weight)-q.offset, 0))
+	}
+	return sum
+}
+
+// pour is pourOver for quotas with the same upper limit. Without offsets, it needs no search.
+func pour(quotas []*quota, amount float64) {
+	if slices.ContainsFunc(quotas, func(q *quota) bool { return q.offset > 0 }) {
+		pourOver(quotas, amount)
+		return
+	}
+	weight := 0.0
+	for _, q := range quotas {
+		weight += q.weight
+	}
+	for _, q := range slices.SortedStableFunc(slices.Values(quotas), func(a, b *quota) int { return cmp.Compare(b.weight, a.weight) }) {
+		// Rounding keeps the last bits of bisect from turning a whole share into the next higher cap.
+		q.share = math.Round(min(q.most, amount*q.weight/weight)*1e6) / 1e6
+		amount, weight = amount-q.share, weight-q.weight
+	}
+}
+
+// pourOver divides amount among the quotas by weight, as far as their offsets and upper limits allow.
+func pourOver(quotas []*quota, amount float64) {
+	if len(quotas) == 1 {
+		quotas[0].share = min(amount, quotas[0].most)
+		return
+	}
+	level := bisect(amount, func(level float64) float64 { return sharesAt(level, quotas...) })
+	for _, q := range quotas {
+		q.share = math.Round(sharesAt(level, q)*1e6) / 1e6
+	}
+}
+
+// bisect returns the lowest level from 0 up at which rising reaches want. If rising never does, it returns the last
+// level tried.
+func bisect(want float64, rising func(level float64) float64) float64 {
+	low, high := 0.0, 1.0
+	for high < 1<<64 && rising(high) < want {
+		high *= 2
+	}
+	for range 100 {
+		if middle := (low + high) / 2; rising(middle) >= want {
+			high = middle
+		} else {
+			low = middle
+		}
+	}
+	return high
+}
