@@ -95,7 +95,7 @@ func checkBalance(t testing.TB, table *Table) {
 		n := &p.nodes[i]
 		id := n.replica.Node
 		require.LessOrEqual(t, copies[id], n.copies.high, "copies on %s, its share is %.1f", id, n.copies.share)
-		require.LessOrEqual(t, primaries[id], n.primaryHigh, "primaries on %s, its share is %.1f", id, n.primaryShare)
+		require.LessOrEqual(t, primaries[id], n.primaries.high, "primaries on %s, its share is %.1f", id, n.primaries.share)
 		if n.counts {
 			require.GreaterOrEqual(t, copies[id], n.copies.low, "copies on %s, its share is %.1f", id, n.copies.share)
 		}
