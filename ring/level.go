@@ -17,7 +17,8 @@ package ring
 //	   and serve continuous backups; gateways send keyspace notifications, and count their clients
 //	9  coordinators keep the weights of heavy partitions, groups of nodes, what operations have moved, and a note for each continuous backup;
 //	   nodes open links on demand, and answer near reads; a cluster can be read-only, or a standby
-const NewestLevel = 9
+//	10 coordinators keep the near reads of nodes and a pause of the balance; a zone that an operator sets keeps the node's machine
+const NewestLevel = 10
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5
@@ -83,6 +84,10 @@ const WeightLevel = 9
 
 // NearLevel is the cluster level from which clients send reads to followers in their own zone.
 const NearLevel = 9
+
+// BalanceLevel is the cluster level from which coordinators keep the near reads of nodes and a pause of the balance. From this level
+// on, a zone that an operator sets keeps the node's machine.
+const BalanceLevel = 10
 
 // GroupLevel is the cluster level from which the partition map has Settings.GroupSize and Member.Group.
 const GroupLevel = 9
