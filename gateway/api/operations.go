@@ -163,6 +163,8 @@ type Limits struct {
 	NodeBytesPerSecond        uint64 `json:"node_bytes_per_second"`
 	RepairFloorBytesPerSecond uint64 `json:"repair_floor_bytes_per_second"`
 	Guard                     Guard  `json:"guard"`
+	// BalancePaused stops the automatic balance. Operations continue. It needs cluster level 10.
+	BalancePaused bool `json:"balance_paused,omitempty"`
 }
 
 // Guard slows transfers down while client latency is high.

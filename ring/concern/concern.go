@@ -42,7 +42,7 @@ const (
 	Level              Kind = "level"          // the cluster level can be raised
 	SharedMachine      Kind = "shared_machine" // the failure of one machine would stop partitions
 	SharedZone         Kind = "shared_zone"    // the failure of one zone would stop partitions
-	ZoneUnknown        Kind = "zone_unknown"   // a node could not read its zone from Kubernetes
+	ZoneUnknown        Kind = "zone_unknown"   // a node could not read its zone from Kubernetes, or a gateway's zone has no node
 	Quarantine         Kind = "quarantine"     // the files of a damaged data directory take space that a node needs
 	StopWaits          Kind = "stop_waits"     // a member delays its stop, because the cluster cannot spare it
 )
@@ -60,6 +60,9 @@ const (
 	FewPartitions  Kind = "few_partitions"  // the cluster has too many nodes for its partitions
 )
 
+// BalancePaused is a warning: an operator has stopped the automatic balance.
+const BalancePaused Kind = "balance_paused"
+
 // Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.
 const Overload Kind = "overload"
 
@@ -76,7 +79,7 @@ var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
 		StandbyBehind}
 	warnings = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
-		HotPartition, LargePartition, FewPartitions, ReadOnly}
+		HotPartition, LargePartition, FewPartitions, BalancePaused, ReadOnly}
 )
 
 // Kinds returns all kinds of this release.

@@ -82,6 +82,9 @@ type Skew struct {
 	Least         uint32                 `protobuf:"varint,3,opt,name=least,proto3" json:"least,omitempty"`                  // the smallest difference between two nodes that matters, in millionths of the whole
 	SetUnixMillis int64                  `protobuf:"varint,4,opt,name=set_unix_millis,json=setUnixMillis,proto3" json:"set_unix_millis,omitempty"`
 	WindowSamples uint32                 `protobuf:"varint,5,opt,name=window_samples,json=windowSamples,proto3" json:"window_samples,omitempty"` // how many samples make one window for the next decision; it grows while decisions follow each other closely
+	// The near reads that nodes answer, in millionths of the whole, of which they are no part. From cluster level 10 on.
+	NearNodes     []string `protobuf:"bytes,80,rep,name=near_nodes,json=nearNodes,proto3" json:"near_nodes,omitempty"`
+	NearWeights   []uint32 `protobuf:"varint,81,rep,packed,name=near_weights,json=nearWeights,proto3" json:"near_weights,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,6 +152,20 @@ func (x *Skew) GetWindowSamples() uint32 {
 		return x.WindowSamples
 	}
 	return 0
+}
+
+func (x *Skew) GetNearNodes() []string {
+	if x != nil {
+		return x.NearNodes
+	}
+	return nil
+}
+
+func (x *Skew) GetNearWeights() []uint32 {
+	if x != nil {
+		return x.NearWeights
+	}
+	return nil
 }
 
 // Balance is the load and the bytes of the nodes, beside their shares. Load is in requests a second, and each 16 KiB of a request
@@ -377,7 +394,7 @@ func (x *HeavyKey) GetKey() []byte {
 type Balance_Node struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Load          float64                `protobuf:"fixed64,2,opt,name=load,proto3" json:"load,omitempty"` // of the partitions of which it is the primary
+	Load          float64                `protobuf:"fixed64,2,opt,name=load,proto3" json:"load,omitempty"` // of the partitions of which it is the primary, and its near reads
 	LoadShare     float64                `protobuf:"fixed64,3,opt,name=load_share,json=loadShare,proto3" json:"load_share,omitempty"`
 	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"` // of its in-sync copies and sidelined copies
 	BytesShare    uint64                 `protobuf:"varint,5,opt,name=bytes_share,json=bytesShare,proto3" json:"bytes_share,omitempty"`
@@ -457,7 +474,7 @@ const file_kring_v1_balance_proto_rawDesc = "" +
 	"\x16kring/v1/balance.proto\x12\bkring.v1\"S\n" +
 	"\aWeights\x12\"\n" +
 	"\x04load\x18\x01 \x01(\v2\x0e.kring.v1.SkewR\x04load\x12$\n" +
-	"\x05bytes\x18\x02 \x01(\v2\x0e.kring.v1.SkewR\x05bytes\"\xa5\x01\n" +
+	"\x05bytes\x18\x02 \x01(\v2\x0e.kring.v1.SkewR\x05bytes\"\xe7\x01\n" +
 	"\x04Skew\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\rR\n" +
@@ -465,7 +482,10 @@ const file_kring_v1_balance_proto_rawDesc = "" +
 	"\aweights\x18\x02 \x03(\rR\aweights\x12\x14\n" +
 	"\x05least\x18\x03 \x01(\rR\x05least\x12&\n" +
 	"\x0fset_unix_millis\x18\x04 \x01(\x03R\rsetUnixMillis\x12%\n" +
-	"\x0ewindow_samples\x18\x05 \x01(\rR\rwindowSamples\"\xef\x02\n" +
+	"\x0ewindow_samples\x18\x05 \x01(\rR\rwindowSamples\x12\x1d\n" +
+	"\n" +
+	"near_nodes\x18P \x03(\tR\tnearNodes\x12!\n" +
+	"\fnear_weights\x18Q \x03(\rR\vnearWeights\"\xef\x02\n" +
 	"\aBalance\x12,\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x16.kring.v1.Balance.NodeR\x05nodes\x12.\n" +
 	"\x05heavy\x18\x02 \x03(\v2\x18.kring.v1.HeavyPartitionR\x05heavy\x12%\n" +

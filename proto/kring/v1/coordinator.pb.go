@@ -664,9 +664,11 @@ type CopySizes struct {
 	UnreadPartitions []uint32    `protobuf:"varint,4,rep,packed,name=unread_partitions,json=unreadPartitions,proto3" json:"unread_partitions,omitempty"`
 	UnreadBytes      []uint64    `protobuf:"varint,5,rep,packed,name=unread_bytes,json=unreadBytes,proto3" json:"unread_bytes,omitempty"`
 	LoadedPartitions []uint32    `protobuf:"varint,6,rep,packed,name=loaded_partitions,json=loadedPartitions,proto3" json:"loaded_partitions,omitempty"` // that have had requests at this node since its last answer to a survey
-	Loads            []uint64    `protobuf:"varint,7,rep,packed,name=loads,proto3" json:"loads,omitempty"`                                               // those requests, as Balance counts them
-	BusiestKeys      []*HeavyKey `protobuf:"bytes,8,rep,name=busiest_keys,json=busiestKeys,proto3" json:"busiest_keys,omitempty"`                        // of its busiest partitions
-	LargestKeys      []*HeavyKey `protobuf:"bytes,9,rep,name=largest_keys,json=largestKeys,proto3" json:"largest_keys,omitempty"`                        // of its largest partition, if that stands out
+	Loads            []uint64    `protobuf:"varint,7,rep,packed,name=loads,proto3" json:"loads,omitempty"`                                               // those requests, as Balance counts them, without near reads
+	NearPartitions   []uint32    `protobuf:"varint,80,rep,packed,name=near_partitions,json=nearPartitions,proto3" json:"near_partitions,omitempty"`      // the same for near reads, which no handover moves
+	NearLoads        []uint64    `protobuf:"varint,81,rep,packed,name=near_loads,json=nearLoads,proto3" json:"near_loads,omitempty"`
+	BusiestKeys      []*HeavyKey `protobuf:"bytes,8,rep,name=busiest_keys,json=busiestKeys,proto3" json:"busiest_keys,omitempty"` // of its busiest partitions
+	LargestKeys      []*HeavyKey `protobuf:"bytes,9,rep,name=largest_keys,json=largestKeys,proto3" json:"largest_keys,omitempty"` // of its largest partition, if that stands out
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -746,6 +748,20 @@ func (x *CopySizes) GetLoadedPartitions() []uint32 {
 func (x *CopySizes) GetLoads() []uint64 {
 	if x != nil {
 		return x.Loads
+	}
+	return nil
+}
+
+func (x *CopySizes) GetNearPartitions() []uint32 {
+	if x != nil {
+		return x.NearPartitions
+	}
+	return nil
+}
+
+func (x *CopySizes) GetNearLoads() []uint64 {
+	if x != nil {
+		return x.NearLoads
 	}
 	return nil
 }
@@ -3130,7 +3146,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
-	"partitions\"\xda\x02\n" +
+	"partitions\"\xa2\x03\n" +
 	"\tCopySizes\x12\x16\n" +
 	"\x06survey\x18\x01 \x01(\x04R\x06survey\x12\x1e\n" +
 	"\n" +
@@ -3140,7 +3156,10 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x11unread_partitions\x18\x04 \x03(\rR\x10unreadPartitions\x12!\n" +
 	"\funread_bytes\x18\x05 \x03(\x04R\vunreadBytes\x12+\n" +
 	"\x11loaded_partitions\x18\x06 \x03(\rR\x10loadedPartitions\x12\x14\n" +
-	"\x05loads\x18\a \x03(\x04R\x05loads\x125\n" +
+	"\x05loads\x18\a \x03(\x04R\x05loads\x12'\n" +
+	"\x0fnear_partitions\x18P \x03(\rR\x0enearPartitions\x12\x1d\n" +
+	"\n" +
+	"near_loads\x18Q \x03(\x04R\tnearLoads\x125\n" +
 	"\fbusiest_keys\x18\b \x03(\v2\x12.kring.v1.HeavyKeyR\vbusiestKeys\x125\n" +
 	"\flargest_keys\x18\t \x03(\v2\x12.kring.v1.HeavyKeyR\vlargestKeys\"\xd8\x04\n" +
 	"\x04Load\x12(\n" +

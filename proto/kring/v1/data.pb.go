@@ -267,7 +267,10 @@ type Request struct {
 	Fence   uint64 `protobuf:"varint,101,opt,name=fence,proto3" json:"fence,omitempty"` // a write into a standby: the number of its fence; 0: the write of a client. From cluster level 9 on
 	// get, head: the sender takes the node for a follower in its own zone. The node answers if it can prove that its copy of the key
 	// is current. Otherwise it returns NOT_PRIMARY with Response.near_refusal. From cluster level 9 on.
-	Near          bool `protobuf:"varint,102,opt,name=near,proto3" json:"near,omitempty"`
+	Near bool `protobuf:"varint,102,opt,name=near,proto3" json:"near,omitempty"`
+	// get, head: the node is the primary in the sender's zone, and would answer this read as a follower too. It only affects how the
+	// node counts its load.
+	InZone        bool `protobuf:"varint,89,opt,name=in_zone,json=inZone,proto3" json:"in_zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -473,6 +476,13 @@ func (x *Request) GetFence() uint64 {
 func (x *Request) GetNear() bool {
 	if x != nil {
 		return x.Near
+	}
+	return false
+}
+
+func (x *Request) GetInZone() bool {
+	if x != nil {
+		return x.InZone
 	}
 	return false
 }
@@ -1995,7 +2005,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\fBatchRequest\x12-\n" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xc1\b\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xda\b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -2027,7 +2037,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x14reserve_extra_millis\x18Q \x01(\rR\x12reserveExtraMillis\x12\x18\n" +
 	"\aguarded\x18d \x01(\bR\aguarded\x12\x14\n" +
 	"\x05fence\x18e \x01(\x04R\x05fence\x12\x12\n" +
-	"\x04near\x18f \x01(\bR\x04near\x1a\xfa\x01\n" +
+	"\x04near\x18f \x01(\bR\x04near\x12\x17\n" +
+	"\ain_zone\x18Y \x01(\bR\x06inZone\x1a\xfa\x01\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +

@@ -259,6 +259,18 @@ func (m *Request) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xa0
 	}
+	if m.InZone {
+		i--
+		if m.InZone {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x5
+		i--
+		dAtA[i] = 0xc8
+	}
 	if m.ReserveExtraMillis != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReserveExtraMillis))
 		i--
@@ -1954,6 +1966,9 @@ func (m *Request) SizeVT() (n int) {
 	if m.ReserveExtraMillis != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.ReserveExtraMillis))
 	}
+	if m.InZone {
+		n += 3
+	}
 	if m.Guarded {
 		n += 3
 	}
@@ -3490,6 +3505,26 @@ func (m *Request) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 89:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field InZone", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.InZone = bool(v != 0)
 		case 100:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Guarded", wireType)
@@ -8102,6 +8137,26 @@ func (m *Request) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 89:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field InZone", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.InZone = bool(v != 0)
 		case 100:
 			if wireType != 0 {
 				return fmt.Errorf("proto: wrong wireType = %d for field Guarded", wireType)

@@ -1427,6 +1427,7 @@ type Rebalance struct {
 	NodeBytesPerSecond        uint64                 `protobuf:"varint,4,opt,name=node_bytes_per_second,json=nodeBytesPerSecond,proto3" json:"node_bytes_per_second,omitempty"`                        // that a node may send
 	RepairFloorBytesPerSecond uint64                 `protobuf:"varint,5,opt,name=repair_floor_bytes_per_second,json=repairFloorBytesPerSecond,proto3" json:"repair_floor_bytes_per_second,omitempty"` // that a node may send for repair at least, whatever the guard says
 	Guard                     *Guard                 `protobuf:"bytes,6,opt,name=guard,proto3" json:"guard,omitempty"`
+	BalancePaused             bool                   `protobuf:"varint,80,opt,name=balance_paused,json=balancePaused,proto3" json:"balance_paused,omitempty"` // no new weights, and no moves for balance outside operations; from cluster level 10 on
 	unknownFields             protoimpl.UnknownFields
 	sizeCache                 protoimpl.SizeCache
 }
@@ -1501,6 +1502,13 @@ func (x *Rebalance) GetGuard() *Guard {
 		return x.Guard
 	}
 	return nil
+}
+
+func (x *Rebalance) GetBalancePaused() bool {
+	if x != nil {
+		return x.BalancePaused
+	}
+	return false
 }
 
 // Guard slows moves down while client latency is high.
@@ -2741,14 +2749,15 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x16ListOperationsResponse\x12;\n" +
 	"\n" +
 	"operations\x18\x01 \x03(\v2\x1b.kring.v1.OperationProgressR\n" +
-	"operations\"\x8b\x02\n" +
+	"operations\"\xb2\x02\n" +
 	"\tRebalance\x12\x16\n" +
 	"\x06paused\x18\x01 \x01(\bR\x06paused\x12,\n" +
 	"\x12transfers_per_node\x18\x02 \x01(\rR\x10transfersPerNode\x12\x1c\n" +
 	"\ttransfers\x18\x03 \x01(\rR\ttransfers\x121\n" +
 	"\x15node_bytes_per_second\x18\x04 \x01(\x04R\x12nodeBytesPerSecond\x12@\n" +
 	"\x1drepair_floor_bytes_per_second\x18\x05 \x01(\x04R\x19repairFloorBytesPerSecond\x12%\n" +
-	"\x05guard\x18\x06 \x01(\v2\x0f.kring.v1.GuardR\x05guard\"8\n" +
+	"\x05guard\x18\x06 \x01(\v2\x0f.kring.v1.GuardR\x05guard\x12%\n" +
+	"\x0ebalance_paused\x18P \x01(\bR\rbalancePaused\"8\n" +
 	"\x05Guard\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\bR\x03off\x12\x1d\n" +
 	"\n" +
