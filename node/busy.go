@@ -98,12 +98,10 @@ func (s *session) observe(r *request) {
 	n, req := s.node, r.asked
 	r.asked = nil
 	writes, bytes := isMutation(req.Op), sizeOf(req)+r.size
-	switch {
-	case writes || !req.Near:
-		n.surveyor.Count(req.Partition, traffic.Requests(bytes)) // near reads would stay here if the primary moved
-	case r.response.NearRefusal != 0:
+	if r.response.NearRefusal != 0 {
 		return // the primary counts it
 	}
+	n.surveyor.CountRequest(req, bytes, n.partitionCount())
 	if weight := n.partitionMeter.Sample(bytes); weight > 0 {
 		n.partitionMeter.CountPartition(req.Partition, req.Key, writes, bytes, weight, time.Now())
 	}

@@ -97,22 +97,23 @@ func TestVirtualNearReads(t *testing.T) {
 	})
 }
 
-func TestVirtualNearReadsAreNoLoadOfThePartition(t *testing.T) {
+func TestVirtualNearReadsStayWithTheirCopy(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		z := newZoned(t, unstartedVirtual(t))
+		beside := z.openClientIn(string(z.primary.id))
+		defer func() { require.NoError(t, beside.Close()) }()
+		z.loadOf(z.primary)
+		z.loadOf(z.follower)
 		for range 100 {
 			require.Equal(t, z.follower.id, z.get("k").Node)
+			_, err := beside.Get(t.Context(), []byte("k"))
+			require.NoError(t, err)
 		}
-		loads := func(m *member) (sizes *kringv1.CopySizes) {
-			await.Until(t, "the node answers a survey", func() bool {
-				m.node.surveyor.Request(1, false)
-				sizes = m.node.surveyor.Report()
-				return sizes.GetSurvey() == 1
-			})
-			return sizes
+		for _, m := range []*member{z.primary, z.follower} {
+			load := z.loadOf(m)
+			require.Empty(t, load.GetLoads())
+			require.Equal(t, []uint64{100}, load.GetNearLoads())
 		}
-		require.NotEmpty(t, loads(z.primary).GetLoads())
-		require.Empty(t, loads(z.follower).GetLoads())
 	})
 }
 

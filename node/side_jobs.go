@@ -29,14 +29,14 @@ func (n *Node) createSideJobs() {
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
-	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing}
+	n.surveyor = newSurveyor(n)
+	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.surveyor.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
 		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
 		HasTokens: func() bool { return n.access.Load().Version() != 0 },
 	})
 	n.frozen = &frozen.States{Store: n.cfg.Store, MaxKeys: maxScanKeys, MaxBytes: scanBytes}
-	n.surveyor = newSurveyor(n)
 	connectFence(&n.fence, n.engine, n.checkCluster)
 }
 

@@ -47,8 +47,9 @@ var ErrNoHistory = kverr.New(kverr.BadRequest, "this node's store cannot tell wh
 // Server has the open feeds of a node.
 type Server struct {
 	host.Host
-	Go      func(func())    // starts a goroutine for which the node waits when it stops
-	Closing <-chan struct{} // closed: the node is stopping
+	Go      func(func())           // starts a goroutine for which the node waits when it stops
+	Closing <-chan struct{}        // closed: the node is stopping
+	Count   func(*kringv1.FeedRun) // adds a run to the load of its partition
 
 	count atomic.Int64 // len(all): without feeds, the applier takes no lock
 
@@ -354,6 +355,9 @@ func (f *feed) sendOld(positions []*kringv1.FeedPosition) error {
 
 func (f *feed) send(resp *kringv1.FeedResponse) error {
 	resp.Number, resp.Refused, f.refused = f.number, f.refused, nil
+	for _, run := range resp.Runs {
+		f.server.Count(run)
+	}
 	return f.stream.Send(resp)
 }
 

@@ -55,11 +55,32 @@ type Surveyor struct {
 	due    chan struct{} // capacity 1
 	wanted atomic.Pointer[request]
 	result atomic.Pointer[kringv1.CopySizes]
-	loads  [ring.MaxPartitions]atomic.Uint32 // since the last answer
+
+	// The load of each copy since the last answer: what follows the primary, and near reads.
+	loads, near counters
 
 	// Only Run uses these.
 	sizes     map[ring.PartitionID]*size
 	turnBegan time.Time
+}
+
+type counters [ring.MaxPartitions]atomic.Uint32
+
+func (c *counters) add(partition, load uint32) {
+	if partition < ring.MaxPartitions {
+		c[partition].Add(load)
+	}
+}
+
+// take returns the counts that are not 0, resets them, and adds them to sums.
+func (c *counters) take(sums map[uint32]uint64) (partitions []uint32, loads []uint64) {
+	for id := range uint32(len(c)) {
+		if c[id].Load() > 0 {
+			load := uint64(c[id].Swap(0))
+			partitions, loads, sums[id] = append(partitions, id), append(loads, load), sums[id]+load
+		}
+	}
+	return partitions, loads
 }
 
 type request struct {
@@ -82,13 +103,6 @@ func New(cfg Config) *Surveyor {
 	s := &Surveyor{cfg: cfg, due: make(chan struct{}, 1), sizes: map[ring.PartitionID]*size{}}
 	s.wanted.Store(&request{})
 	return s
-}
-
-// Count adds the load of an answered request.
-func (s *Surveyor) Count(partition, load uint32) {
-	if partition < ring.MaxPartitions {
-		s.loads[partition].Add(load)
-	}
 }
 
 // Request takes the survey that an answer to a heartbeat names. Only one goroutine may call it.
@@ -242,12 +256,8 @@ func (s *Surveyor) answer(wanted *request) {
 // addLoads adds the load since the last answer, and the busiest keys of the busiest partitions.
 func (s *Surveyor) addLoads(out *kringv1.CopySizes) {
 	loads := map[uint32]uint64{}
-	for id := range uint32(len(s.loads)) {
-		if s.loads[id].Load() > 0 {
-			loads[id] = uint64(s.loads[id].Swap(0))
-			out.LoadedPartitions, out.Loads = append(out.LoadedPartitions, id), append(out.Loads, loads[id])
-		}
-	}
+	out.LoadedPartitions, out.Loads = s.loads.take(loads)
+	out.NearPartitions, out.NearLoads = s.near.take(loads)
 	busiest := slices.SortedFunc(maps.Keys(loads), func(a, b uint32) int { return cmp.Compare(loads[b], loads[a]) })
 	keys := s.cfg.BusyKeys()
 	for _, id := range busiest[:min(len(busiest), busiestKeys)] {

@@ -124,13 +124,30 @@ func TestSlowOrDamagedPartitionsDelayNoAnswer(t *testing.T) {
 func TestEachRequestIsReportedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := start(t)
-		n.Count(7, 3)
-		n.Count(7, 1)
-		n.Count(ring.MaxPartitions, 1)
+		n.CountRequest(&kringv1.Request{Partition: 7}, 32<<10, 50)
+		n.CountRequest(&kringv1.Request{Partition: 7}, 10, 50)
+		n.CountRequest(&kringv1.Request{Partition: 8, Near: true}, 10, 50)
+		n.CountRequest(&kringv1.Request{Partition: 8, InZone: true}, 10, 50)
+		n.CountRequest(&kringv1.Request{Partition: ring.MaxPartitions}, 10, 50)
 		answer := n.survey(true)
 		require.Equal(t, []uint32{7}, answer.GetLoadedPartitions())
 		require.Equal(t, []uint64{4}, answer.GetLoads())
+		require.Equal(t, []uint32{8}, answer.GetNearPartitions())
+		require.Equal(t, []uint64{2}, answer.GetNearLoads())
 		require.Equal(t, "hot", string(answer.GetBusiestKeys()[0].GetKey()))
 		require.Empty(t, n.survey(true).GetLoads())
 	})
+}
+
+func TestKeysOfATransactionCountForTheirPartitions(t *testing.T) {
+	s, want := New(Config{}), map[uint32]uint64{}
+	req := &kringv1.Request{Partition: uint32(ring.PartitionOf([]byte("a"), 50))}
+	for _, key := range []string{"a", "b", "c", "{c}2"} {
+		req.Parts = append(req.Parts, &kringv1.Request_Part{Key: []byte(key)})
+		want[uint32(ring.PartitionOf([]byte(key), 50))]++
+	}
+	s.CountRequest(req, 100, 50)
+	got := map[uint32]uint64{}
+	s.loads.take(got)
+	require.Equal(t, want, got)
 }

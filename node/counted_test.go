@@ -1,0 +1,100 @@
+package node
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kringdb/kring/internal/testkit/await"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// exempt has the calls that add nothing to the load of a partition, by their reason.
+var exempt = map[string][]string{
+	"every copy has this work, so no handover moves it": {"Exchange"},
+	"the budget of moves limits it":                     {"Snapshot", "ReadPage", "ReadLogs", "ReserveBytes", "GetDigest", "GetValue", "ReadRange"},
+	"an operator starts it, and it ends":                {"CountCopies", "GetUsage", "StartCheck", "GetCheck", "HoldWrites", "AwaitFence"},
+	"it reads no partition":                             {"GetBusy", "NoteBusy", "GetRecords", "GetAccess", "GetPositions", "Echo"},
+	"the node behind the relay counts it":               {"Connect"},
+}
+
+// loadOf returns what m has counted since the last call.
+func (v *virtual) loadOf(m *member) (sizes *kringv1.CopySizes) {
+	v.pass(time.Millisecond)
+	survey := uint64(time.Now().UnixNano())
+	await.Until(v.t, "the node answers a survey", func() bool {
+		m.node.surveyor.Request(survey, false)
+		sizes = m.node.surveyor.Report()
+		return sizes.GetSurvey() == survey
+	})
+	return sizes
+}
+
+// countedCalls makes each call that is load. Those of a batch stream have the names of their ops.
+func countedCalls(ctx context.Context, v *virtual) map[string]func() error {
+	c, key := v.client(), []byte("k")
+	return map[string]func() error{
+		"Batch":        func() error { _, err := c.Put(ctx, key, []byte("1")); return err },
+		"OP_GET":       func() error { _, err := c.Get(ctx, key); return err },
+		"OP_HEAD":      func() error { _, err := c.Head(ctx, key); return err },
+		"OP_PUT":       func() error { _, err := c.Put(ctx, key, []byte("2")); return err },
+		"OP_DELETE":    func() error { _, err := c.Delete(ctx, []byte("other")); return err },
+		"OP_INCREMENT": func() error { _, _, err := c.Incr(ctx, key, 1); return err },
+		"OP_TOUCH":     func() error { _, err := c.Touch(ctx, key, time.Hour); return err },
+		"OP_TRANSACT":  func() error { _, err := c.Atomic(ctx, []client.Op{{Kind: client.OpGet, Key: key}}); return err },
+		"Single":       func() error { v.request(&kringv1.Request{Op: kringv1.Op_OP_GET, Key: key}); return nil },
+		"Scan":         func() error { _, err := c.CountKeys(ctx, client.Range{}); return err },
+		"Feed":         func() error { return readOldChanges(ctx, v, key) },
+	}
+}
+
+// readOldChanges reads the changes of a key through a feed. A watch would also make other calls.
+func readOldChanges(ctx context.Context, v *virtual, key []byte) error {
+	conn, err := grpc.NewClient("passthrough:///"+v.coordinator.current().Members[0].Address,
+		append(v.via.dialOptions(clientHost), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+	require.NoError(v.t, err)
+	defer func() { require.NoError(v.t, conn.Close()) }()
+	stream, err := kringv1.NewFeedServiceClient(conn).Feed(ctx)
+	require.NoError(v.t, err)
+	require.NoError(v.t, stream.Send(&kringv1.FeedRequest{Number: 1, Add: []*kringv1.FeedFilter{{Key: key}}, Read: []*kringv1.FeedPosition{{}}}))
+	for {
+		if resp, err := stream.Recv(); err != nil || resp.GetRead() {
+			return err
+		}
+	}
+}
+
+func TestVirtualEveryCallIsCountedOrExempt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		v := unstartedVirtual(t)
+		var server *grpc.Server
+		v.configure = func(c *Config) { c.Services = func(s *grpc.Server) { server = s } }
+		v.startAll(1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+		v.healthy()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		counted := countedCalls(ctx, v)
+		for _, name := range slices.Sorted(maps.Keys(counted)) {
+			v.loadOf(v.members[0])
+			require.NoError(t, counted[name](), name)
+			require.NotEmpty(t, v.loadOf(v.members[0]).GetLoads(), name)
+		}
+
+		calls := slices.DeleteFunc(slices.Collect(maps.Keys(kringv1.Op_value)), func(op string) bool { return op == "OP_UNSPECIFIED" })
+		for _, service := range server.GetServiceInfo() {
+			for _, method := range service.Methods {
+				calls = append(calls, method.Name)
+			}
+		}
+		known := slices.AppendSeq(slices.Concat(slices.Collect(maps.Values(exempt))...), maps.Keys(counted))
+		require.ElementsMatch(t, known, calls, "count a new call in package survey, or name it as exempt")
+	})
+}
