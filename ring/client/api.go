@@ -51,6 +51,8 @@ type Config struct {
 	// answers only if it can prove that its value is current, and otherwise the primary does. So no guarantee changes. This
 	// needs cluster level 9. Empty: all reads go to the primary.
 	Zone string
+	// Beside names the node whose zone this client shares. Once the partition map has that node, its zone there replaces Zone.
+	Beside ring.NodeID
 }
 
 // StaticSeeds returns a Config.Seeds function for addresses that do not change.
@@ -194,6 +196,6 @@ type Stats struct {
 	WaitRefused    uint64 // calls that failed at once because too many were waiting
 	Frames         uint64 // batch frames sent
 
-	Zone      string    // Config.Zone
+	Zone      string    // Config.Zone, or that of Config.Beside
 	ZoneReads ZoneReads // all 0 without a zone
 }

@@ -93,7 +93,7 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	}
 	w.deadline, w.ownTime = deadline, !ok
 	c.fill(w, q)
-	if c.near != nil && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
+	if c.near != nil && c.near.Zone() != "" && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
 		return c.readInZone(ctx, q, w)
 	}
 	return c.askPrimary(ctx, q, w)

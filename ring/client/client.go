@@ -88,11 +88,11 @@ func newClient(cfg Config) (*Client, error) {
 		return nil, fmt.Errorf("client: no randomness for request ids: %w", err)
 	}
 	l := limits{requests: int64(cfg.MaxInFlight), bytes: int64(cfg.MaxInFlightBytes), largeValue: cfg.LargeValue, silent: silentAfter}
+	if cfg.Zone != "" || cfg.Beside != "" {
+		c.near, l.countsBytes = near.NewChooser(cfg.Zone, cfg.Beside), true
+	}
 	c.pool = newPool(l, coordinators.cfg.DialOptions, cfg.Logger, &c.frames)
 	c.feeds = newFeeds(c)
-	if cfg.Zone != "" {
-		c.near = near.NewChooser(cfg.Zone)
-	}
 
 	running, cancel := context.WithCancel(context.Background())
 	c.cancel, c.closed = cancel, running.Done()
@@ -218,7 +218,7 @@ func (c *Client) Stats() Stats {
 		s.TableVersion = t.Version
 	}
 	if c.near != nil {
-		s.Zone, s.ZoneReads = c.cfg.Zone, zoneReadsOf(c.near)
+		s.Zone, s.ZoneReads = c.near.Zone(), zoneReadsOf(c.near)
 	}
 	return s
 }

@@ -50,8 +50,18 @@ func (s *batchStream) expireWith(w *waiter) {
 	}
 }
 
-// over reports whether w has passed its deadline and only the stream can end it, because the caller's context has none.
-func (w *waiter) over(now time.Time) bool { return w.ownTime && !w.deadline.After(now) }
+// over reports whether w has passed its deadline and only the stream can end it, because the caller's context has none. A near read that
+// makes progress gets a later deadline instead.
+func (w *waiter) over(now time.Time) bool {
+	if !w.ownTime || w.deadline.After(now) {
+		return false
+	}
+	later, extended := w.progress.Extend(now)
+	if extended {
+		w.deadline = later
+	}
+	return !extended
+}
 
 // endTimers stops the timers of a stream that has no requests and accepts no more.
 func (s *batchStream) endTimers() {

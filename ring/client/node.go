@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client/internal/near"
 )
 
 // limits holds the bounds for requests to one node.
@@ -19,6 +21,7 @@ type limits struct {
 	requests, bytes int64
 	largeValue      int           // values of this size or more use the large stream
 	silent          time.Duration // time without answers after which the node gets a health check
+	countsBytes     bool          // near reads need to know how many have arrived
 }
 
 // busyAfter is the RetryAfter of requests that the client refuses because too much already waits for the node.
@@ -35,6 +38,7 @@ type node struct {
 	client        kringv1.DataServiceClient
 	small, large  *batchStream
 	reads, writes *admission.Gate
+	received      *atomic.Uint64 // bytes; 0 unless limits.countsBytes
 
 	// What callers wait for now, within limits.
 	requests, bytes atomic.Int64
@@ -48,6 +52,10 @@ type node struct {
 }
 
 func newNode(m *ring.Member, l limits, frames *atomic.Uint64, extra []grpc.DialOption) (*node, error) {
+	received := new(atomic.Uint64)
+	if l.countsBytes { // a dialer in extra replaces this one
+		extra = slices.Concat([]grpc.DialOption{grpc.WithContextDialer(near.CountingDialer(received))}, extra)
+	}
 	conn, err := dial(m.Address, extra)
 	if err != nil {
 		return nil, err
@@ -56,7 +64,7 @@ func newNode(m *ring.Member, l limits, frames *atomic.Uint64, extra []grpc.DialO
 	n := &node{
 		id: m.Node, address: m.Address, limits: l, conn: conn, client: client,
 		small: newBatchStream(m.Node, conn, l.silent, frames), large: newBatchStream(m.Node, conn, l.silent, frames),
-		reads: admission.NewGate(), writes: admission.NewGate(),
+		reads: admission.NewGate(), writes: admission.NewGate(), received: received,
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n, nil
@@ -68,6 +76,9 @@ const manyParts = 256
 
 // do sends w on the stream for its size; see batchStream.do.
 func (n *node) do(ctx context.Context, w *waiter) {
+	if w.request.Near {
+		w.progress.Begin(n.received)
+	}
 	parts := len(w.request.Parts)
 	if len(w.request.Value) >= n.limits.largeValue || parts > 0 && w.bytes >= n.limits.largeValue || parts > manyParts {
 		n.largeStart.Do(func() { n.start(n.large) })

@@ -8,6 +8,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client/internal/near"
 )
 
 // waiterState says where a waiter is. The stream's mu guards it.
@@ -26,9 +27,10 @@ type waiter struct {
 	request   kringv1.Request
 	requestID [16]byte // memory for request.RequestId of a mutation
 	deadline  time.Time
-	ownTime   bool // the caller's context has no deadline, so the stream ends the request at this one (expire.go)
-	bytes     int  // of key, value and idempotency key, or of the parts of a transaction
-	reserved  bool // the request belongs to a call with a reservation
+	ownTime   bool          // the caller's context has no deadline, so the stream ends the request at this one (expire.go)
+	bytes     int           // of key, value and idempotency key, or of the parts of a transaction
+	reserved  bool          // the request belongs to a call with a reservation
+	progress  near.Progress // of a near read; otherwise zero
 	done      chan struct{}
 
 	// Guarded by the stream's mu.

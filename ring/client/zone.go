@@ -14,13 +14,13 @@ import (
 // in the zone. The others count reads that went to a primary in another zone, by their reason.
 type ZoneReads struct {
 	Follower uint64 // a follower in the zone has answered
-	Primary  uint64 // the primary is in the zone
+	Primary  uint64 // a primary in the zone has answered
 
 	NoCopy  uint64 // the zone has no in-sync copy, or its node is down, sidelined or full
 	NoLease uint64 // the follower could not prove that it is still in sync
 	Written uint64 // the key has just been written, or a transaction has locked it
 	Expired uint64 // the key has expired, which only the primary may say
-	Failed  uint64 // the follower has returned an error, or nothing within 100 ms
+	Failed  uint64 // the follower has returned an error, or no data for 100 ms
 	Avoided uint64 // the follower has recently failed, or was slower than the primaries
 	Level   uint64 // the cluster level is below 9
 }
@@ -46,9 +46,10 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 	t, began := c.cachedRing.Table(), time.Now()
 	q.partition = ring.PartitionOf(q.key, uint32(len(t.Partitions)))
 	q.epoch = t.Partitions[q.partition].Epoch
-	m, known, why := c.near.Choose(t, &t.Partitions[q.partition], began)
+	p := &t.Partitions[q.partition]
+	m, known, why := c.near.Choose(t, p, began)
 	if m != nil {
-		o := c.askFollower(ctx, q, w, m, began)
+		o, bytes := c.askFollower(ctx, q, w, m, began)
 		now := time.Now()
 		why = outcomeOf(&o)
 		switch {
@@ -57,7 +58,7 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 		case why == near.Failed && !ofOneRead(o.response.GetCode()):
 			known.Failed(began, now)
 		case o.response != nil:
-			c.near.Answered(known, began, now)
+			c.near.Answered(known, began, now, bytes)
 		}
 		if why == near.Follower {
 			c.near.Count(why)
@@ -65,22 +66,30 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 			return o.result()
 		}
 		began = now
+		if c.near.HasPrimary(t, p) {
+			why = near.Primary
+		}
 	}
 	c.near.Count(why)
+	w.request.InZone = m == nil && why == near.Primary && c.near.ReadsStay(t, p)
 	response, err := c.askPrimary(ctx, q, w)
+	w.request.InZone = false
 	if why != near.Primary && response != nil {
-		c.near.AnsweredFar(time.Since(began))
+		c.near.AnsweredFar(time.Since(began), uint64(len(response.GetValue())))
 	}
 	return response, err
 }
 
-// askFollower makes one attempt at m. It leaves at least half of the call's time to the primary.
-func (c *Client) askFollower(ctx context.Context, q *call, w *waiter, m *ring.Member, now time.Time) outcome {
+// askFollower makes one attempt at m, and returns how many bytes have arrived from m meanwhile. It leaves at least half of the call's
+// time to the primary.
+func (c *Client) askFollower(ctx context.Context, q *call, w *waiter, m *ring.Member, now time.Time) (o outcome, bytes uint64) {
 	deadline, ownTime := w.deadline, w.ownTime
 	w.deadline, w.ownTime, w.request.Near = now.Add(min(near.Patience, deadline.Sub(now)/2)), true, true
-	o := c.send(ctx, q, w, m)
-	w.deadline, w.ownTime, w.request.Near = deadline, ownTime, false
-	return o
+	w.progress.Limit = now.Add(deadline.Sub(now) / 2)
+	o = c.send(ctx, q, w, m)
+	bytes = max(w.progress.Bytes(), uint64(len(o.response.GetValue())))
+	w.deadline, w.ownTime, w.request.Near, w.progress = deadline, ownTime, false, near.Progress{}
+	return o, bytes
 }
 
 // outcomeOf judges an attempt at a follower. Only a value or its absence is final. A follower's error says nothing about the

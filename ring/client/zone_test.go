@@ -1,7 +1,10 @@
 package client
 
 import (
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -37,4 +40,23 @@ func TestOnlyAValueOrItsAbsenceIsFinalAtAFollower(t *testing.T) {
 
 func TestZoneMustBeAName(t *testing.T) {
 	require.ErrorContains(t, Config{Seeds: StaticSeeds("127.0.0.1:7100"), Zone: "a\n"}.Validate(), "Zone")
+}
+
+func TestNearReadWaitsWhileDataArrives(t *testing.T) {
+	const ms = time.Millisecond
+	for arrivesFor, waits := range map[time.Duration]time.Duration{0: 100 * ms, 350 * ms: 500 * ms, time.Minute: time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			var received atomic.Uint64
+			began, s := time.Now(), newBatchStream("n1", nil, silentAfter, nil)
+			w := &waiter{done: make(chan struct{}, 1), deadline: began.Add(near.Patience), ownTime: true}
+			w.progress.Limit = began.Add(time.Second)
+			w.progress.Begin(&received)
+			for at := 45 * ms; at < min(arrivesFor, time.Second); at += 100 * ms {
+				time.AfterFunc(at, func() { received.Add(1 << 20) })
+			}
+			s.do(t.Context(), w)
+			require.Equal(t, errTimeout, w.err)
+			require.Equal(t, waits, time.Since(began))
+		})
+	}
 }

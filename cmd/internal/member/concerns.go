@@ -1,11 +1,13 @@
 package member
 
 import (
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -33,8 +35,8 @@ func (n *nodeRunner) concerns() []*kringv1.Concern {
 	return out
 }
 
-// gatewayConcerns returns the concerns of a gateway's certificates.
-func (m *Member) gatewayConcerns(c *Common) concern.Source {
+// gatewayConcerns returns the concerns of a gateway's certificates and zone.
+func (m *Member) gatewayConcerns(c *Common, b *backend) concern.Source {
 	return func() (out []*kringv1.Concern) {
 		if m.grpc == "" { // otherwise the node in this process reports the identity
 			out = c.identityConcerns()
@@ -42,8 +44,21 @@ func (m *Member) gatewayConcerns(c *Common) concern.Source {
 		if m.web != nil {
 			out = append(out, m.web.Concerns(time.Now())...)
 		}
+		if opened := b.client.Load(); opened != nil {
+			out = append(out, zoneConcerns(opened.Stats().Zone, opened.Table())...)
+		}
 		return out
 	}
+}
+
+// zoneConcerns returns a concern if no node is in a gateway's zone. All its reads then leave the zone.
+func zoneConcerns(own string, t *ring.Table) []*kringv1.Concern {
+	hasIt := func(m ring.Member) bool { zone, _ := ring.SplitZone(m.Zone); return zone == own }
+	if own == "" || slices.ContainsFunc(t.Members, hasIt) {
+		return nil
+	}
+	return []*kringv1.Concern{concern.New(concern.ZoneUnknown, "give it a --zone that 'kring members' shows, or add a node in its zone",
+		"is in the zone %q, which has no node: all its reads go to the primaries", own)}
 }
 
 // concerns returns the concerns of a coordinator's identity and disk. Raft reports a disk that does not answer.

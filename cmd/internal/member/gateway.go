@@ -20,19 +20,21 @@ import (
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // HTTP configures a gateway, as a member of its own or as a part of a node.
 type HTTP struct {
-	Listen         string   // "IP:PORT"; empty: only Secure
-	Advertise      string   // empty: Listen
-	AllowedHosts   []string // see gateway.Config
-	AllowedOrigins []string // likewise
-	TrustedProxies []string // likewise
-	MaxValueBytes  int64    // 0: the default
-	Version        string   // version of this program
-	Zone           string   // see client.Config
+	Listen         string      // "IP:PORT"; empty: only Secure
+	Advertise      string      // empty: Listen
+	AllowedHosts   []string    // see gateway.Config
+	AllowedOrigins []string    // likewise
+	TrustedProxies []string    // likewise
+	MaxValueBytes  int64       // 0: the default
+	Version        string      // version of this program
+	Zone           string      // see client.Config
+	beside         ring.NodeID // likewise; the node of this process
 
 	Secure       string   // "IP:PORT" for HTTPS; empty: none
 	Certificate  string   // PEM file with a certificate and its key, for Secure; empty: the gateway issues its own
@@ -108,7 +110,7 @@ func (m *Member) serveHTTP(
 			return &api.Identity{Expires: file.Current().Expires(), Node: file.Beside(identity.Node)}
 		}
 	}
-	config.Concerns = m.gatewayConcerns(c)
+	config.Concerns = m.gatewayConcerns(c, b)
 	if m.web != nil {
 		registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "kring_https_certificate_expiry_timestamp_seconds", Help: "Unix time at which the certificate for HTTPS expires.",
@@ -122,7 +124,7 @@ func (m *Member) serveHTTP(
 	}
 	m.serve("client", func(ctx context.Context) error {
 		opened := client.Config{
-			Seeds: seeds, DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node), Logger: c.Logger, Zone: h.Zone,
+			Seeds: seeds, DialOptions: c.Security.DialOptions(identity.Coordinator, identity.Node), Logger: c.Logger, Zone: h.Zone, Beside: h.beside,
 		}
 		opened.DialOptions = append(opened.DialOptions, guard.AsGateway())
 		sizeClient(&opened, &config)

@@ -83,7 +83,9 @@ func NewNode(c NodeConfig) (_ *Member, err error) {
 	m.serveGossip()
 	m.serve("node", n.run)
 	if c.HTTP != nil {
-		if _, err = m.serveHTTP(&c.Common, *c.HTTP, registry, m.gossip.Seeds); err != nil {
+		h := *c.HTTP
+		h.beside = ring.NodeID(c.ID)
+		if _, err = m.serveHTTP(&c.Common, h, registry, m.gossip.Seeds); err != nil {
 			return nil, err
 		}
 	}

@@ -3,6 +3,7 @@
 package near
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,8 +29,11 @@ const (
 )
 
 const (
-	// Patience is how long a read waits for a follower.
-	Patience = 100 * time.Millisecond
+	// Patience is how long a read waits for a follower that makes no progress. Progress is that LeastProgress bytes arrive from it.
+	Patience      = 100 * time.Millisecond
+	LeastProgress = 32 << 10
+	// transferRate is in bytes a second. The time that an answer takes at this rate says nothing about its node.
+	transferRate = 32 << 20
 	// After a failure, a follower gets no reads for leastPause. Then one read tries it. Each further failure doubles the pause.
 	leastPause = 250 * time.Millisecond
 	mostPause  = 8 * time.Second
@@ -41,7 +45,8 @@ const (
 
 // Chooser chooses for one client. It is safe for concurrent use.
 type Chooser struct {
-	zone   string
+	zone   atomic.Pointer[string]
+	beside ring.NodeID
 	copies sync.Map // *Copy by ring.NodeID; it has only nodes of the zone
 	far    mean     // of reads at primaries in other zones
 	counts [outcomes]atomic.Uint64
@@ -58,24 +63,39 @@ type Copy struct {
 	began time.Time // of the pause
 }
 
-// NewChooser returns a Chooser for a zone, which must not be empty.
-func NewChooser(zone string) *Chooser { return &Chooser{zone: zone} }
+// NewChooser returns a Chooser for a zone. If beside is not empty, Keep adopts the zone of that node.
+func NewChooser(zone string, beside ring.NodeID) *Chooser {
+	c := &Chooser{beside: beside}
+	c.zone.Store(&zone)
+	return c
+}
+
+// Zone returns the client's zone. While it is empty, the client must not call Choose.
+func (c *Chooser) Zone() string { return *c.zone.Load() }
 
 // Choose returns the follower of p that a read should ask. If the read should go to the primary, m is nil, and why is its outcome.
 // After the read, the caller must call Answered or Failed with known, unless it has ended for a reason of its own.
+//
+// Copies in the same zone share the partitions, whichever is the primary. Otherwise a handover would move these reads, and the balance
+// could not know where. Only if all copies are in the zone, reads follow the primary.
 func (c *Chooser) Choose(t *ring.Table, p *ring.Partition, now time.Time) (m *ring.Member, known *Copy, why Outcome) {
-	switch {
-	case c.inZone(t.Member(p.Primary.Node)):
+	if c.HasPrimary(t, p) && !c.ReadsStay(t, p) {
 		return nil, nil, Primary
-	case t.Settings.Level < ring.NearLevel:
+	}
+	if t.Settings.Level < ring.NearLevel {
 		return nil, nil, Level
 	}
+	copies := make([]*ring.Member, 0, ring.MaxCopies)
+	for _, r := range p.InSync {
+		if m := t.Member(r.Node); c.inZone(m) && (r == p.Primary || m.Store == r.Store && m.State != ring.MemberDown && !m.Aside()) {
+			copies = append(copies, m)
+		}
+	}
 	why = NoCopy
-	for i := range p.InSync {
-		r := p.InSync[(i+int(p.ID))%len(p.InSync)] // two followers in one zone share the partitions
-		m := t.Member(r.Node)
-		if !c.inZone(m) || m.Store != r.Store || m.State == ring.MemberDown || m.Aside() {
-			continue
+	for i := range copies {
+		m := copies[(i+int(p.ID))%len(copies)]
+		if m.Node == p.Primary.Node {
+			return nil, nil, Primary
 		}
 		if known := c.copyOn(m.Node); known.mayTry(now) {
 			return m, known, Follower
@@ -85,12 +105,22 @@ func (c *Chooser) Choose(t *ring.Table, p *ring.Partition, now time.Time) (m *ri
 	return nil, nil, why
 }
 
+// HasPrimary reports whether the primary of p is in the zone.
+func (c *Chooser) HasPrimary(t *ring.Table, p *ring.Partition) bool {
+	return c.inZone(t.Member(p.Primary.Node))
+}
+
+// ReadsStay reports whether the reads of p stay with their copy in the zone after a handover.
+func (c *Chooser) ReadsStay(t *ring.Table, p *ring.Partition) bool {
+	return t.Settings.Level >= ring.NearLevel && slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return !c.inZone(t.Member(r.Node)) })
+}
+
 func (c *Chooser) inZone(m *ring.Member) bool {
 	if m == nil {
 		return false
 	}
 	zone, _ := ring.SplitZone(m.Zone)
-	return zone == c.zone
+	return zone == c.Zone()
 }
 
 func (c *Chooser) copyOn(node ring.NodeID) *Copy {
@@ -101,8 +131,12 @@ func (c *Chooser) copyOn(node ring.NodeID) *Copy {
 	return known.(*Copy)
 }
 
-// Keep forgets the nodes that have left the cluster or the zone.
+// Keep follows the zone of the node beside the client, and forgets the nodes that have left the cluster or the zone.
 func (c *Chooser) Keep(t *ring.Table) {
+	if m := t.Member(c.beside); m != nil {
+		zone, _ := ring.SplitZone(m.Zone)
+		c.zone.Store(&zone)
+	}
 	c.copies.Range(func(node, _ any) bool {
 		if !c.inZone(t.Member(node.(ring.NodeID))) {
 			c.copies.Delete(node)
@@ -111,9 +145,9 @@ func (c *Chooser) Keep(t *ring.Table) {
 	})
 }
 
-// Answered notes that a follower has answered or refused a read that lasted from began to now.
-func (c *Chooser) Answered(known *Copy, began, now time.Time) {
-	took := now.Sub(began)
+// Answered notes that a follower has answered or refused a read that lasted from began to now. bytes have arrived from it meanwhile.
+func (c *Chooser) Answered(known *Copy, began, now time.Time, bytes uint64) {
+	took := withoutTransfer(now.Sub(began), bytes)
 	if !known.failing.Load() {
 		took = known.took.add(took)
 	}
@@ -125,8 +159,14 @@ func (c *Chooser) Answered(known *Copy, began, now time.Time) {
 	}
 }
 
-// AnsweredFar notes how long a primary in another zone took for a read.
-func (c *Chooser) AnsweredFar(took time.Duration) { c.far.add(min(took, Patience)) }
+// AnsweredFar notes how long a primary in another zone took for a read of so many bytes.
+func (c *Chooser) AnsweredFar(took time.Duration, bytes uint64) {
+	c.far.add(min(withoutTransfer(took, bytes), Patience))
+}
+
+func withoutTransfer(took time.Duration, bytes uint64) time.Duration {
+	return max(took-time.Duration(float64(bytes)/transferRate*float64(time.Second)), 1)
+}
 
 // Count counts a read.
 func (c *Chooser) Count(o Outcome) { c.counts[o].Add(1) }

@@ -41,7 +41,7 @@ func TestChoose(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			table := threeZones()
 			c.change(table)
-			m, _, why := NewChooser(c.zone).Choose(table, &table.Partitions[0], time.Now())
+			m, _, why := NewChooser(c.zone, "").Choose(table, &table.Partitions[0], time.Now())
 			require.Equal(t, c.want, why)
 			require.Equal(t, c.want == Follower, m == &table.Members[1])
 		})
@@ -55,7 +55,7 @@ type rig struct {
 	now   time.Time
 }
 
-func newRig() *rig { return &rig{NewChooser("b"), threeZones(), time.Unix(1, 0)} }
+func newRig() *rig { return &rig{NewChooser("b", ""), threeZones(), time.Unix(1, 0)} }
 
 // after chooses after d. It returns nil if the follower is avoided.
 func (r *rig) after(d time.Duration) *Copy {
@@ -72,12 +72,12 @@ func TestFailingFollowerIsTriedLessAndLessOften(t *testing.T) {
 		r.now = r.now.Add(Patience)
 		known.Failed(began, r.now)
 		known.Failed(began, r.now) // a read of the same time
-		r.Answered(known, began, began.Add(ms))
+		r.Answered(known, began, began.Add(ms), 0)
 		require.Nil(t, r.after(pause-ms))
 		require.NotNil(t, r.after(ms))
 		require.Nil(t, r.after(0), "one read tries it")
 	}
-	r.Answered(known, r.now, r.now.Add(ms))
+	r.Answered(known, r.now, r.now.Add(ms), 0)
 	require.NotNil(t, r.after(ms))
 	require.NotNil(t, r.after(0), "all reads use it again")
 }
@@ -85,13 +85,13 @@ func TestFailingFollowerIsTriedLessAndLessOften(t *testing.T) {
 func TestFollowerThatIsSlowerThanThePrimariesIsAvoided(t *testing.T) {
 	for far, avoided := range map[time.Duration]bool{2 * ms: true, 70 * ms: false} {
 		r := newRig()
-		r.AnsweredFar(far)
+		r.AnsweredFar(far, 0)
 		known := r.after(0)
-		r.Answered(known, r.now, r.now.Add(ms))
-		r.Answered(known, r.now, r.now.Add(50*ms))
+		r.Answered(known, r.now, r.now.Add(ms), 0)
+		r.Answered(known, r.now, r.now.Add(50*ms), 0)
 		require.NotNil(t, r.after(50*ms), "one slow answer is not enough")
 		for range meanOver {
-			r.Answered(known, r.now, r.now.Add(50*ms))
+			r.Answered(known, r.now, r.now.Add(50*ms), 0)
 		}
 		require.Equal(t, avoided, r.after(50*ms) == nil)
 	}
@@ -104,4 +104,49 @@ func TestNodesThatLeftAreForgotten(t *testing.T) {
 	require.Same(t, known, r.after(0))
 	r.Keep(&ring.Table{})
 	require.NotSame(t, known, r.after(0))
+}
+
+func TestLargeAnswersMakeNoFollowerSlow(t *testing.T) {
+	r := newRig()
+	r.AnsweredFar(ms, 0)
+	known := r.after(0)
+	for range meanOver {
+		r.Answered(known, r.now, r.now.Add(200*ms), 16<<20)
+	}
+	require.NotNil(t, r.after(200*ms))
+}
+
+func TestZoneFollowsTheNodeBesideTheClient(t *testing.T) {
+	c, table := NewChooser("flag", "n2"), threeZones()
+	c.Keep(&ring.Table{})
+	require.Equal(t, "flag", c.Zone())
+	c.Keep(table)
+	m, _, _ := c.Choose(table, &table.Partitions[0], time.Now())
+	require.Same(t, &table.Members[1], m)
+	table.Members[1].Zone = ring.JoinZone("", "m")
+	c.Keep(table)
+	require.Empty(t, c.Zone())
+}
+
+func TestReadsFollowThePrimaryWithinOneZone(t *testing.T) {
+	c, table := NewChooser("a", ""), threeZones()
+	require.True(t, c.ReadsStay(table, &table.Partitions[0]))
+	table.Members[1].Zone, table.Members[2].Zone = "a", "a"
+	require.False(t, c.ReadsStay(table, &table.Partitions[0]))
+}
+
+func TestHandoverMovesNoReadBetweenTheCopiesOfAZone(t *testing.T) {
+	c, table := NewChooser("a", ""), threeZones()
+	table.Members[1].Zone = "a"
+	for id, want := range []ring.NodeID{"n1", "n2"} {
+		p := table.Partitions[0]
+		for _, primary := range p.InSync {
+			p.ID, p.Primary = ring.PartitionID(id), primary
+			answers := primary.Node
+			if m, _, _ := c.Choose(table, &p, time.Now()); m != nil {
+				answers = m.Node
+			}
+			require.Equal(t, want, answers)
+		}
+	}
 }
