@@ -269,7 +269,7 @@ func (s *State) undo(index uint64, now int64, op *kringv1.Operation) {
 		}
 	case OpZone:
 		if m != nil {
-			s.override(index, now, m, func(o *Override) { o.SetZone(op.GetZoneBefore(), op.GetNoZoneBefore()) })
+			s.override(index, now, m, func(o *Override) { s.restoreZone(o, op) })
 		}
 	case OpReplication:
 		s.setReplication(index, now, op.GetReplicasBefore(), op.GetMinInSyncBefore())

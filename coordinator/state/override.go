@@ -45,9 +45,27 @@ func (s *State) Overridden(m ring.Member) ring.Member {
 		m.Weight = o.Weight
 	}
 	if o.zone != "" || o.NoZone {
-		m.Zone = o.zone
+		m.Zone = s.onMachineOf(m.Zone, o.zone)
 	}
 	return m
+}
+
+// onMachineOf returns an operator's zone for a node that has registered with own. The node keeps its machine, unless zone names one.
+func (s *State) onMachineOf(own, zone string) string {
+	if _, named := ring.SplitZone(zone); named != "" || s.Table.Settings.Level < ring.BalanceLevel {
+		return zone
+	}
+	_, machine := ring.SplitZone(own)
+	return ring.JoinZone(zone, machine)
+}
+
+// restoreZone gives o the zone from before op. The node's own machine does not become a part of the override.
+func (s *State) restoreZone(o *Override, op *kringv1.Operation) {
+	before := op.GetZoneBefore()
+	if zone, _ := ring.SplitZone(before); before != o.RegisteredZone && s.onMachineOf(o.RegisteredZone, zone) == before {
+		before = zone
+	}
+	o.SetZone(before, op.GetNoZoneBefore())
 }
 
 // noteRegistered stores the node's own values if it has overrides, so that they apply when the overrides end.

@@ -147,7 +147,7 @@ func (e *Evidence) overridesBy(newest *ring.Table) map[ring.NodeID]state.Overrid
 // members returns the members of the newest partition map and all other nodes of the cluster. It describes a node that
 // answered by its own records, with the overrides applied.
 func (e *Evidence) members(newest *ring.Table, overrides map[ring.NodeID]state.Override) []ring.Member {
-	byID, set := map[ring.NodeID]ring.Member{}, &state.State{Overrides: overrides}
+	byID, set := map[ring.NodeID]ring.Member{}, &state.State{Table: newest, Overrides: overrides}
 	for _, m := range newest.Members {
 		byID[m.Node] = m
 	}
