@@ -33,14 +33,15 @@ type copySizes struct {
 	read   map[ring.PartitionID]bool   // a primary has read the partition, so its size is no guess from the disk
 	shared map[ring.PartitionID]uint64 // a copy of bytes for callers; nil: bytes have changed since
 
-	gathering weigh.Sample  // with the number of requests since gathered
+	gathering weigh.Sample  // with the rates that nodes have reported since gathered
 	gathered  time.Time     // when the last routine survey began
 	sample    *weigh.Sample // the last complete one; never modified
 }
 
 type surveyed struct {
 	heard    time.Time
-	answered uint64 // survey
+	answered uint64       // survey
+	load     weigh.Counts // since its last rates entered a sample
 }
 
 // forget drops everything, because this coordinator no longer leads.
@@ -75,15 +76,15 @@ func (s *copySizes) takeSample(partitions int, now time.Time) *weigh.Sample {
 	if now.Sub(s.gathered) < weigh.SampleEvery {
 		return nil
 	}
-	sample, seconds := s.gathering, now.Sub(s.gathered).Seconds()
+	sample := s.gathering
 	s.gathering, s.gathered = weigh.NewSample(partitions), now
 	s.next(now)
 	if sample.Load == nil || len(s.bytes) == 0 {
 		return nil
 	}
 	size := sizeIn(s.bytes, nil)
-	for i := range sample.Load {
-		sample.Load[i], sample.Bytes[i] = sample.Load[i]/seconds, float64(size(ring.PartitionID(i)))
+	for i := range sample.Bytes {
+		sample.Bytes[i] = float64(size(ring.PartitionID(i)))
 	}
 	s.sample = &sample
 	return s.sample
@@ -107,10 +108,14 @@ func (s *copySizes) heard(t *ring.Table, id ring.NodeID, told *kringv1.CopySizes
 	if s.nodes == nil {
 		s.nodes, s.bytes, s.read = map[ring.NodeID]surveyed{}, map[ring.PartitionID]uint64{}, map[ring.PartitionID]bool{}
 	}
-	n := surveyed{heard: now, answered: s.nodes[id].answered}
+	n := s.nodes[id]
+	n.heard = now
 	if told.GetSurvey() > n.answered && told.GetSurvey() <= s.survey {
 		n.answered = told.GetSurvey()
 		s.take(t, told)
+		if s.gathering.Load != nil {
+			n.load.Add(id, told, &s.gathering, s.gathered, now)
+		}
 	}
 	s.nodes[id] = n
 	if n.answered == s.survey {
@@ -139,10 +144,6 @@ func (s *copySizes) take(t *ring.Table, told *kringv1.CopySizes) {
 			set(id, bytes)
 		}
 	})
-	if s.gathering.Load != nil {
-		each(told.GetLoadedPartitions(), told.GetLoads(), func(id ring.PartitionID, load uint64) { s.gathering.Load[id] += float64(load) })
-		s.gathering.NoteKeys(told)
-	}
 	if s.changed != nil {
 		close(s.changed)
 		s.changed = nil

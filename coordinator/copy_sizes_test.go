@@ -64,9 +64,9 @@ func TestSamplesSurviveAHandover(t *testing.T) {
 		s.heard(table, id, told, now) // a repeat counts once
 	}
 	require.Nil(t, s.takeSample(2, now))
-	answer("n1", &kringv1.CopySizes{Partitions: []uint32{0}, Bytes: []uint64{900}, LoadedPartitions: []uint32{0, 7}, Loads: []uint64{30, 1}})
+	answer("n1", &kringv1.CopySizes{Partitions: []uint32{0}, Bytes: []uint64{900}, LoadedPartitions: []uint32{0, 7}, Loads: []uint64{21, 1}})
 	answer("n2", &kringv1.CopySizes{
-		UnreadPartitions: []uint32{0, 1}, UnreadBytes: []uint64{5, 50}, LoadedPartitions: []uint32{0}, Loads: []uint64{70},
+		UnreadPartitions: []uint32{0, 1}, UnreadBytes: []uint64{5, 50}, LoadedPartitions: []uint32{0}, Loads: []uint64{49},
 		BusiestKeys: []*kringv1.HeavyKey{{Partition: 0, Key: []byte("hot")}},
 	})
 	require.Nil(t, s.takeSample(2, now.Add(time.Second)))
@@ -79,4 +79,33 @@ func TestSamplesSurviveAHandover(t *testing.T) {
 	s.takeSample(2, now.Add(20*time.Second))
 	_, routine := s.heard(table, "n1", &kringv1.CopySizes{}, now)
 	require.False(t, routine, "a routine survey does not replace a thorough one")
+}
+
+func TestFurtherSurveysChangeNoLoad(t *testing.T) {
+	var s copySizes
+	table, now := &ring.Table{Partitions: make([]ring.Partition, 1)}, time.Unix(1e9, 0)
+	answered := now.Add(-7 * time.Second)
+	answerAfter := func(d time.Duration) { // with 200 requests and 50 near reads a second
+		now = now.Add(d)
+		survey, _ := s.heard(table, "n1", &kringv1.CopySizes{}, now)
+		tenths := uint64(now.Sub(answered) / (100 * time.Millisecond))
+		s.heard(table, "n1", &kringv1.CopySizes{
+			Survey: survey, Partitions: []uint32{0}, Bytes: []uint64{1},
+			LoadedPartitions: []uint32{0}, Loads: []uint64{20 * tenths}, NearPartitions: []uint32{0}, NearLoads: []uint64{5 * tenths},
+		}, now)
+		answered = now
+	}
+	s.takeSample(1, now)
+	answerAfter(0)
+	for i, preview := range []time.Duration{4500 * time.Millisecond, 0, 5500 * time.Millisecond, time.Second, 0} {
+		if preview > 0 {
+			s.begin(0, now)
+			answerAfter(preview)
+		}
+		now = s.gathered.Add(7 * time.Second)
+		sample := s.takeSample(1, now)
+		require.InDelta(t, 200, sample.Load[0], 0.01, i)
+		require.InDelta(t, 50, sample.Near["n1"], 0.01, i)
+		answerAfter(time.Duration(i%2) * time.Second)
+	}
 }

@@ -18,7 +18,7 @@ func (l *leader) planMoves(now time.Time) error {
 	in := &plan.Input{
 		Table: t, View: v, Preferred: l.preferredOf(t),
 		Out:       outOf(t, v, l.machine.memberTimes(), l.machine.sidelining(), l.cfg.OutAfter, l.beats.wall(t, now)),
-		Rebalance: control.Rebalance, Held: plan.Held(&control, v), Bytes: l.sizes.estimator(l.beats.meanCopyOnDisk), Measured: l.sizes.measured(),
+		Rebalance: weigh.Limits(control.Rebalance, control.Open), Held: plan.Held(&control, v), Bytes: l.sizes.estimator(l.beats.meanCopyOnDisk), Measured: l.sizes.measured(),
 		Weights: weigh.ForPlan(control.Weights, l.beats.wall(t, now)), HasClients: l.moves.HasClients(),
 	}
 	took, err := l.planner.Refresh(in, time.Now)

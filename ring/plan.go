@@ -136,7 +136,7 @@ type PlanOptions struct {
 //  6. Only the in-sync replicas of the best Settings.PrimaryRank are primaries. A primary stays, or moves to the preferred
 //     owner within the same slack.
 //  7. Heavy partitions are evened out by their weights: the copies of large ones, and the primaries of hot ones. Rules 5 and 6
-//     count only the ordinary partitions, and the shares make up for what the heavy ones leave uneven.
+//     count only the ordinary partitions, and the shares make up for what the heavy ones and near reads leave uneven.
 //  8. With Settings.GroupSize, the copies of a partition prefer the nodes of one group. Rules 1 to 4 come first.
 //
 // A node gets only copies that fit. A node that stands aside gets one only by rules 2 and 3, if no better node can.

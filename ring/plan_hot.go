@@ -40,8 +40,9 @@ func (p *placer) newHotScale() *hotScale {
 		placer: p, bound: make([]float64, len(p.nodes)), free: make([]float64, len(p.nodes)),
 	}
 	p.setRanks(func(holder) bool { return true })
+	whole := 1 + p.near(func(n *placedNode) bool { return n.primaries.fair > 0 })/WholeWeight
 	for i := range p.nodes {
-		s.bins[i].fair = p.weightOfShare(p.nodes[i].primaries.fair)
+		s.bins[i] = bin{fair: p.weightOfShare(p.nodes[i].primaries.fair) * whole, load: p.nodes[i].near}
 	}
 	s.countOrdinary()
 	for _, part := range p.hot.parts {
@@ -65,6 +66,14 @@ func (p *placer) newHotScale() *hotScale {
 		}
 	}
 	return s
+}
+
+// near returns the weight of the near reads of some nodes.
+func (p *placer) near(counts func(*placedNode) bool) (sum float64) {
+	for i := range p.nodes {
+		sum += p.nodes[i].near * float64(oneIf(counts(&p.nodes[i])))
+	}
+	return sum
 }
 
 func (s *hotScale) countOrdinary() {

@@ -20,7 +20,7 @@ import (
 //
 // Now partition 7 gets as many requests as ten others. It is heavy: hot by its requests, as another may be large by its bytes. Its lead is
 // the holder that should be its primary once all holders are in sync. That node has an offset of 10. So its share of the 99 ordinary
-// primaries falls to 17.25, and that of the others rises to 27.25.
+// primaries falls to 17.25, and that of the others rises to 27.25. Near reads add to the offset of the node that answers them.
 //
 // With groups, each partition also has a home: the group whose nodes should hold it. A copy on another node is borrowed.
 
@@ -49,6 +49,7 @@ type placedNode struct {
 
 	copies, primaries quota
 	large             float64 // weight of its large copies in the plan so far
+	near              float64 // weight of its near reads
 }
 
 // count notes that n has gained (1) or lost (-1) a copy of part.
@@ -164,8 +165,8 @@ func newPlacer(settings Settings, members []Member, options PlanOptions, initial
 			p.partitions[i].bytes = int64(options.Bytes(PartitionID(i)))
 		}
 	}
-	p.hot = p.newHeavySet(options.Weights.Load, 1, func(part *placedPartition) *float64 { return &part.hot })
-	p.large = p.newHeavySet(options.Weights.Bytes, p.copies, func(part *placedPartition) *float64 { return &part.large })
+	p.hot = p.newHeavySet(options.Weights.Load, 1, p.near(func(*placedNode) bool { return true }), func(part *placedPartition) *float64 { return &part.hot })
+	p.large = p.newHeavySet(options.Weights.Bytes, p.copies, 0, func(part *placedPartition) *float64 { return &part.large })
 	p.movableBytes = int64(min(options.Weights.MovableBytes, math.MaxInt64))
 	return p, nil
 }
@@ -212,6 +213,7 @@ func (p *placer) addNodes(settings Settings, members []Member, options PlanOptio
 			standing: standing,
 			rank:     settings.PrimaryRank(standing, m.Zone),
 			room:     room,
+			near:     float64(options.Weights.Near[m.Node]),
 			alive:    keeps && m.State != MemberDown,
 		}
 		p.nodes[i].cause.Zone, p.nodes[i].cause.Machine = SplitZone(m.Zone)

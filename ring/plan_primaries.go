@@ -1,7 +1,6 @@
 package ring
 
 import (
-	"cmp"
 	"math"
 	"slices"
 )
@@ -40,7 +39,8 @@ func (p *placer) choosePrimaries() {
 	}
 }
 
-// setRanks finds the best rank of each partition, among the holders that count. The nodes of a rank share its partitions.
+// setRanks finds the best rank of each partition, among the holders that count. The nodes of a rank share its partitions by weight,
+// whatever their zones make of their copies.
 func (p *placer) setRanks(counts func(holder) bool) {
 	partitions, shares := map[int]float64{}, map[int]float64{}
 	for i := range p.partitions {
@@ -53,7 +53,7 @@ func (p *placer) setRanks(counts func(holder) bool) {
 		}
 		partitions[part.rank]++
 	}
-	shareOf := func(n *placedNode) float64 { return cmp.Or(n.copies.fair, 1) } // a node without a share may still have copies
+	shareOf := func(n *placedNode) float64 { return max(n.copies.weight*float64(oneIf(n.counts)), 1) } // each may have copies
 	for i := range p.nodes {
 		shares[p.nodes[i].rank] += shareOf(&p.nodes[i])
 	}
@@ -68,9 +68,9 @@ func (p *placer) setPrimaryShares() {
 	p.setRanks(func(h holder) bool { return h.data })
 	for i := range p.nodes {
 		q := &p.nodes[i].primaries
-		q.weight, q.share = q.fair, q.fair
+		q.weight, q.share, q.offset = q.fair, q.fair, p.hot.inUnits(p.nodes[i].near)
 	}
-	if len(p.hot.parts)+len(p.large.parts) > 0 {
+	if len(p.hot.parts)+len(p.large.parts) > 0 || p.near(func(*placedNode) bool { return true }) > 0 {
 		p.makeUpForHeavy()
 	}
 	for i := range p.nodes {
@@ -81,7 +81,7 @@ func (p *placer) setPrimaryShares() {
 	}
 }
 
-// makeUpForHeavy corrects the shares of ordinary primaries. A node with hot partitions gets fewer. So does one that has few ordinary
+// makeUpForHeavy corrects the shares of ordinary primaries. A node with hot partitions or near reads gets fewer. So does one that has few ordinary
 // copies beside its large ones.
 func (p *placer) makeUpForHeavy() {
 	ordinary, ofRank := map[int]float64{}, map[int][]*quota{}

@@ -17,7 +17,7 @@ type scale struct {
 
 type bin struct {
 	fair  float64 // its share of the weight of all partitions, heavy or not; 0: it gives and takes nothing
-	load  float64 // weight of parts; a whole number, so that sums do not depend on their order
+	load  float64 // weight of parts and near reads; a whole number, so that sums do not depend on their order
 	parts []*placedPartition
 }
 

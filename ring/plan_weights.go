@@ -2,6 +2,7 @@ package ring
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 )
 
@@ -14,6 +15,8 @@ type Weights struct {
 	Bytes Skew // a copy weighs by it. Its heavy partitions are called large.
 	// MovableBytes is the size up to which a copy may move because of its load. A handover always comes first.
 	MovableBytes uint64
+	// Near has the load of nodes that no handover moves. It has the unit of Load, and comes on top of WholeWeight.
+	Near map[NodeID]uint32
 }
 
 // Skew describes how one quantity is divided among the partitions. The heavy partitions have weights of their own. All others are
@@ -34,7 +37,7 @@ type Heavy struct {
 // Equal reports whether both lead to the same plans.
 func (w *Weights) Equal(other *Weights) bool {
 	same := func(a, b Skew) bool { return a.Least == b.Least && slices.Equal(a.Heavy, b.Heavy) }
-	return same(w.Load, other.Load) && same(w.Bytes, other.Bytes) && w.MovableBytes == other.MovableBytes
+	return same(w.Load, other.Load) && same(w.Bytes, other.Bytes) && w.MovableBytes == other.MovableBytes && maps.Equal(w.Near, other.Near)
 }
 
 // heavySet is a Skew in the working state of Plan.
@@ -44,8 +47,9 @@ type heavySet struct {
 	unit float64
 }
 
-// newHeavySet stores the weights of s in the field that weightOf returns. Each partition counts on perPartition nodes.
-func (p *placer) newHeavySet(s Skew, perPartition int, weightOf func(*placedPartition) *float64) (set heavySet) {
+// newHeavySet stores the weights of s in the field that weightOf returns. Each partition counts on perPartition nodes. near is
+// the weight beside that of the partitions.
+func (p *placer) newHeavySet(s Skew, perPartition int, near float64, weightOf func(*placedPartition) *float64) (set heavySet) {
 	rest := float64(WholeWeight)
 	for _, h := range s.Heavy {
 		if int(h.Partition) < len(p.partitions) && h.Weight > 0 {
@@ -62,7 +66,7 @@ func (p *placer) newHeavySet(s Skew, perPartition int, weightOf func(*placedPart
 		counting += oneIf(p.nodes[i].counts)
 	}
 	ordinary := len(p.partitions) - len(set.parts)
-	if ordinary > 0 && rest > slack*WholeWeight && rest*float64(perPartition) > float64(s.Least)*float64(counting) {
+	if ordinary > 0 && rest > slack*(WholeWeight+near) && rest*float64(perPartition) > float64(s.Least)*float64(counting) {
 		set.unit = rest / float64(ordinary)
 	}
 	return set

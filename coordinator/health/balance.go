@@ -58,3 +58,10 @@ func (l *list) addOutgrown(t *ring.Table) {
 			"the cluster has outgrown its %d partitions: %d nodes cannot share them evenly", len(t.Partitions), nodes))
 	}
 }
+
+// addPause adds a concern while the automatic balance is paused, because nothing else shows that skew stays.
+func (l *list) addPause(in *Input) {
+	if in.State.Control().Rebalance.GetBalancePaused() {
+		l.add("", concern.New(concern.BalancePaused, "run 'kring rebalance resume'", "the automatic balance is paused"))
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/coordinator/state/statetest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -41,5 +42,15 @@ func TestOutgrownPartitions(t *testing.T) {
 		var l list
 		l.addOutgrown(&ring.Table{Settings: ring.Settings{Replicas: 3}, Members: make([]ring.Member, nodes), Partitions: make([]ring.Partition, 16)})
 		require.Len(t, l, concerns, "%d nodes", nodes)
+	}
+}
+
+func TestPauseOfTheBalanceIsAWarning(t *testing.T) {
+	s := statetest.Formed(t)
+	for paused, count := range map[bool]int{true: 1, false: 0} {
+		var l list
+		s.Must(statetest.RebalanceCommand(&kringv1.Rebalance{BalancePaused: paused}))
+		l.addPause(&Input{State: s.State})
+		require.Len(t, l, count)
 	}
 }

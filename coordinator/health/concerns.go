@@ -55,6 +55,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	}
 	l.addShared(in.State.Table)
 	l.addHeavy(in)
+	l.addPause(in)
 	l.addOutgrown(in.State.Table)
 	l.addStoppedBackups(in)
 	l.addFence(in)

@@ -101,7 +101,7 @@ func (w *world) checkRest() {
 	for i := range w.table.Members {
 		if w.table.Members[i].State == ring.MemberUp {
 			taking++
-			total += target.Nodes[i].Share
+			total += float64(w.table.Members[i].Weight)
 		}
 	}
 	want := min(int(w.table.Settings.Replicas), len(w.table.Members))
@@ -125,7 +125,7 @@ func (w *world) checkRest() {
 		if got := copies[m.Node]; got > int(math.Ceil(share*1.05)) || got < int(math.Floor(share*0.95)) {
 			w.bad("%s has %d copies, its share is %.1f", m.Node, got, share)
 		}
-		lead := share / total * float64(len(w.table.Partitions))
+		lead := float64(m.Weight) / total * float64(len(w.table.Partitions))
 		if got := leads[m.Node]; got > max(int(math.Ceil(lead)), int(lead*1.10)) && want > 1 {
 			w.bad("%s leads %d partitions, its share is %.1f", m.Node, got, lead)
 		}

@@ -165,7 +165,7 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 	next, reason := *p, ""
 	var begun []*kringv1.PlannedMove
 	for i, r := range v.adds {
-		held := at >= rankDrain && in.holds(v.from(i), r)
+		held := at >= rankDrain && in.holds(v.from(i), r, at == rankLevel)
 		switch {
 		case held:
 			m.state.Held++
@@ -211,8 +211,8 @@ func why(at rank, reason ring.Reason, r ring.Replica) string {
 }
 
 // holds reports whether a pause prevents the move. Re-replications are exempt; the caller checks that.
-func (in *Input) holds(from, to ring.Replica) bool {
-	return in.Rebalance.GetPaused() || in.Held[from.Node] || in.Held[to.Node]
+func (in *Input) holds(from, to ring.Replica, forBalance bool) bool {
+	return in.Rebalance.GetPaused() || forBalance && in.Rebalance.GetBalancePaused() || in.Held[from.Node] || in.Held[to.Node]
 }
 
 // from returns the copy that leaves after adds[i] has joined. It is zero if adds[i] replaces no copy.

@@ -96,6 +96,10 @@ func (s *State) noteRebalance(before, after *kringv1.Rebalance) {
 		text = "moves for drains and balance are paused"
 	case !a.GetPaused() && before.GetPaused():
 		text = "moves for drains and balance go on"
+	case a.GetBalancePaused() && !before.GetBalancePaused():
+		text = "the automatic balance is paused"
+	case !a.GetBalancePaused() && before.GetBalancePaused():
+		text = "the automatic balance resumes"
 	}
 	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_REBALANCE, Text: text})
 }

@@ -16,6 +16,9 @@ func (s *State) setWeights(c *kringv1.Weights) error {
 		if len(skew.GetPartitions()) != len(skew.GetWeights()) {
 			return kverr.Newf(kverr.BadRequest, "%d weights for %d partitions", len(skew.GetWeights()), len(skew.GetPartitions()))
 		}
+		if len(skew.GetNearNodes()) != len(skew.GetNearWeights()) {
+			return kverr.Newf(kverr.BadRequest, "%d weights for %d nodes", len(skew.GetNearWeights()), len(skew.GetNearNodes()))
+		}
 	}
 	s.Weights = &kringv1.Weights{Load: cmp.Or(c.GetLoad(), s.Weights.GetLoad()), Bytes: cmp.Or(c.GetBytes(), s.Weights.GetBytes())}
 	s.noteSkew(c.GetLoad(), "hot", "requests", "primaries")
@@ -35,6 +38,9 @@ func (s *State) noteSkew(skew *kringv1.Skew, heavy, quantity, follower string) {
 	text := fmt.Sprintf("%s are balanced by %s: %s with %.0f%% of them", follower, quantity, wording.Plural(count, heavy+" partition"), 100*sum/ring.WholeWeight)
 	if count == 0 {
 		text = fmt.Sprintf("%s are balanced by their number: no partition is %s", follower, heavy)
+	}
+	if len(skew.GetNearNodes()) > 0 {
+		text += "; nodes with more near reads get fewer"
 	}
 	s.note(&kringv1.Event{Type: kringv1.Event_TYPE_REBALANCE, Count: uint32(count), Text: text})
 }

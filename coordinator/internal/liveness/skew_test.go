@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -11,7 +12,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/internal/weigh"
+	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/coordinator/state/statetest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -28,13 +31,27 @@ func (w *world) weigh() {
 	}
 	w.sampled = w.now
 	sample := weigh.NewSample(partitions)
-	for i := range partitions {
-		rate := w.load(i)
-		sample.Load[i], sample.Bytes[i] = max(rate+w.random.NormFloat64()*math.Sqrt(rate/weigh.SampleEvery.Seconds()), 0), float64(w.sizes[i])
+	noisy := func(rate float64) float64 {
+		return max(rate+w.random.NormFloat64()*math.Sqrt(rate/weigh.SampleEvery.Seconds()), 0)
 	}
-	if next := w.weigher.Look(w.table(), w.state.Weights, &sample, w.now); next != nil {
+	for i := range partitions {
+		sample.Load[i], sample.Bytes[i] = noisy(w.load(i)), float64(w.sizes[i])
+	}
+	w.eachNear(func(id ring.NodeID, rate float64) { sample.Near[id] += noisy(rate) })
+	if next := w.weigher.Look(w.table(), w.state.Weights, &sample, w.now); next != nil && !w.state.Control().Rebalance.GetBalancePaused() {
 		w.note("new weights: %v", next)
 		w.must(state.SetWeights(next))
+	}
+}
+
+// eachNear calls answers for the near reads of each copy. As in a client, the copies of a zone share the partitions.
+func (w *world) eachNear(answers func(ring.NodeID, float64)) {
+	for _, zone := range slices.Sorted(maps.Keys(w.near)) {
+		for i, p := range w.table().Partitions {
+			if copies := plan.Filter(p.InSync, func(r ring.Replica) bool { return w.node(r.Node).zone == zone }); len(copies) > 0 {
+				answers(copies[i%len(copies)].Node, w.near[zone](i))
+			}
+		}
 	}
 }
 
@@ -86,6 +103,7 @@ func (w *world) enlarge(n *node, count int) {
 // busiest returns the load of the busiest node, and fullest the bytes of the fullest one.
 func (w *world) busiest() (most float64) {
 	sums := map[ring.NodeID]float64{}
+	w.eachNear(func(id ring.NodeID, rate float64) { sums[id] += rate; most = max(most, sums[id]) })
 	for i, p := range w.table().Partitions {
 		sums[p.Primary.Node] += w.load(i)
 		most = max(most, sums[p.Primary.Node])
@@ -162,6 +180,33 @@ var (
 				w.load = hot(w.ledBy(w.nodes[0], 4)...)
 			},
 		},
+		"near reads alone": {shape: threeZones(3), begin: func(w *world) {
+			w.load, w.near = steady(0), map[string]func(int) float64{"a": hot(w.ledBy(w.nodes[0], 6)...)}
+		}},
+		"near reads in one zone": {shape: threeZones(3), handovers: 8, busiest: 9 * ordinaryLoad, begin: func(w *world) {
+			w.load, w.near = hot(), map[string]func(int) float64{"a": steady(ordinaryLoad / 2)}
+		}},
+		"near reads of a hot key in all zones": {shape: threeZones(6), handovers: 12, busiest: 18 * ordinaryLoad, begin: func(w *world) {
+			reads := func(id int) float64 { return hot(3)(id) * 2 / 3 }
+			w.load, w.near = hot(), map[string]func(int) float64{"a": reads, "b": reads, "c": reads}
+		}},
+		"near reads in two zones": {
+			shape: shape{nodes: 4, replicas: 3, minInSync: 2, zones: []string{"a", "b"}}, handovers: 12, busiest: 25 * ordinaryLoad,
+			begin: func(w *world) { w.load, w.near = hot(), map[string]func(int) float64{"a": hot(3), "b": steady(5)} },
+		},
+		"unequal zones": {
+			shape: shape{nodes: 6, replicas: 3, minInSync: 2, zones: []string{"a", "a", "a", "a", "b", "c"}}, busiest: 3 * ordinaryLoad,
+			begin: func(w *world) { w.load = hot() },
+		},
+		"a hot key that is found in quiet hours": {shape: threeZones(3), handovers: 9, busiest: 1.1 * 150, begin: func(w *world) {
+			w.load = func(id int) float64 {
+				total := min(76+40*max(w.minutes()-5, 0), 450)
+				if id == 3 {
+					return total / 3
+				}
+				return total * 2 / 3 / (partitions - 1)
+			}
+		}},
 		"low disks": {shape: sixNodes, handovers: 12, moved: 10 * largeBytes, begin: func(w *world) {
 			w.load = hot()
 			w.enlarge(w.nodes[0], 4)
@@ -171,6 +216,12 @@ var (
 		}},
 	}
 )
+
+func threeZones(nodes int) shape {
+	return shape{nodes: nodes, replicas: 3, minInSync: 2, zones: []string{"a", "b", "c"}}
+}
+
+func steady(rate float64) func(int) float64 { return func(int) float64 { return rate } }
 
 func wandering(stay time.Duration) func(*world) {
 	return func(w *world) {
@@ -206,6 +257,31 @@ func TestSkewComesToRest(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestPausedBalanceHoldsSkewButNoOperation(t *testing.T) {
+	w := newWorld(sixNodes, 1)
+	pause := func(paused bool) { w.must(statetest.RebalanceCommand(&kringv1.Rebalance{BalancePaused: paused})) }
+	w.load = hot()
+	w.enlarge(w.nodes[0], 4)
+	w.until(func() bool { return w.state.Weights != nil })
+	pause(true)
+	w.run(time.Minute) // moves that have begun finish
+	moved := w.moved
+	w.must(state.SetWeights(&kringv1.Weights{Bytes: &kringv1.Skew{Partitions: []uint32{0}, Weights: []uint32{ring.WholeWeight / 4}}}))
+	w.run(time.Minute)
+	require.NotEmpty(t, w.remaining().Moves)
+	require.Equal(t, moved, w.moved)
+
+	joiner := w.addNode()
+	w.awaitOperations()
+	require.Positive(t, joiner.used())
+	w.operate(state.OpDrain, w.nodes[0], &kringv1.Operation{})
+	w.awaitOperations()
+	require.Zero(t, w.state.CopiesOf(w.nodes[0].id))
+	pause(false)
+	w.load = nil
+	w.end(t)
 }
 
 // A partition grows while the copy for a small joiner waits.

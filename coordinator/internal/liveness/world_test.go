@@ -51,7 +51,8 @@ type world struct {
 	handovers *plan.Handovers
 
 	sizes   [partitions]int64
-	load    func(id int) float64 // requests a second at this moment; nil: the leader weighs nothing
+	load    func(id int) float64            // requests a second at this moment; nil: the leader weighs nothing
+	near    map[string]func(id int) float64 // reads a second of the applications in each zone
 	weigher weigh.Weigher
 	sampled time.Time
 
@@ -174,7 +175,7 @@ func (w *world) sidelineSlow() {
 func (w *world) planMoves() {
 	t := w.table()
 	in := &plan.Input{
-		Table: t, View: w.view, Out: w.out(), Preferred: preferredOf(t), Rebalance: w.state.Control().Rebalance,
+		Table: t, View: w.view, Out: w.out(), Preferred: preferredOf(t), Rebalance: weigh.Limits(w.state.Control().Rebalance, w.state.Control().Open),
 		Bytes: func(id ring.PartitionID) uint64 { return uint64(w.sizes[id]) }, Weights: weigh.ForPlan(w.state.Weights, w.now),
 	}
 	if _, err := w.planner.Refresh(in, func() time.Time { return w.now }); err != nil {

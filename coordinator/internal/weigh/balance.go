@@ -30,9 +30,19 @@ func Balance(t *ring.Table, stored *kringv1.Weights, s *Sample, targets []ring.N
 			}
 		}
 	}
+	shared := b.Load // among the nodes that should be primaries
+	for _, target := range targets {
+		if target.LoadShare > 0 {
+			shared += s.Near[target.Node]
+		}
+	}
+	for _, n := range b.Nodes {
+		near := s.Near[ring.NodeID(n.NodeId)]
+		n.Load, b.Load = n.Load+near, b.Load+near
+	}
 	for _, target := range targets {
 		if n := nodes[target.Node]; n != nil {
-			n.LoadShare, n.BytesShare = target.LoadShare*b.Load, uint64(target.BytesShare*float64(b.Bytes))
+			n.LoadShare, n.BytesShare = target.LoadShare*shared, uint64(target.BytesShare*float64(b.Bytes))
 		}
 	}
 	for _, id := range slices.Concat(hot[:min(len(hot), shownHeavy)], large[:min(len(large), shownHeavy)]) {

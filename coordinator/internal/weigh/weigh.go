@@ -44,7 +44,8 @@ const (
 
 // Sample is one measurement of all partitions.
 type Sample struct {
-	Load, Bytes []float64 // by partition, as in kringv1.Balance
+	Load, Bytes []float64               // by partition, as in kringv1.Balance; Load is what a handover moves
+	Near        map[ring.NodeID]float64 // the near reads of all copies of a node
 	// The busiest and the largest key of some heavy partitions.
 	BusiestKeys, LargestKeys map[ring.PartitionID]string
 }
@@ -52,13 +53,13 @@ type Sample struct {
 // NewSample returns a sample of idle and empty partitions.
 func NewSample(partitions int) Sample {
 	return Sample{
-		Load: make([]float64, partitions), Bytes: make([]float64, partitions),
+		Load: make([]float64, partitions), Bytes: make([]float64, partitions), Near: map[ring.NodeID]float64{},
 		BusiestKeys: map[ring.PartitionID]string{}, LargestKeys: map[ring.PartitionID]string{},
 	}
 }
 
-// NoteKeys adds the keys of a node's report.
-func (s *Sample) NoteKeys(told *kringv1.CopySizes) {
+// noteKeys adds the keys of a node's report.
+func (s *Sample) noteKeys(told *kringv1.CopySizes) {
 	note := func(to map[ring.PartitionID]string, keys []*kringv1.HeavyKey) {
 		for _, k := range keys {
 			if int(k.GetPartition()) < len(s.Load) {
@@ -75,10 +76,14 @@ type Weigher struct{ load, bytes history }
 
 // Look adds a sample, and returns the parts of the weights that should change; nil: none.
 func (w *Weigher) Look(t *ring.Table, stored *kringv1.Weights, s *Sample, now time.Time) *kringv1.Weights {
+	load := quantity{least: leastLoad, perPartition: 1, nodesOf: func(p *ring.Partition) []ring.Replica { return []ring.Replica{p.Primary} }}
+	bytes := quantity{least: leastBytes, perPartition: int(t.Settings.Replicas), nodesOf: t.Copies, copiesData: true}
+	near := s.Near
+	if t.Settings.Level < ring.BalanceLevel {
+		near = nil
+	}
 	next := &kringv1.Weights{
-		Load: w.load.look(t, quantity{leastLoad, 1, func(p *ring.Partition) []ring.Replica { return []ring.Replica{p.Primary} }},
-			stored.GetLoad(), s.Load, now),
-		Bytes: w.bytes.look(t, quantity{leastBytes, int(t.Settings.Replicas), t.Copies}, stored.GetBytes(), s.Bytes, now),
+		Load: w.load.look(t, load, stored.GetLoad(), s.Load, near, now), Bytes: w.bytes.look(t, bytes, stored.GetBytes(), s.Bytes, nil, now),
 	}
 	if next.GetLoad() == nil && next.GetBytes() == nil {
 		return nil
@@ -88,7 +93,8 @@ func (w *Weigher) Look(t *ring.Table, stored *kringv1.Weights, s *Sample, now ti
 
 // ForPlan returns the stored weights for the planner.
 func ForPlan(stored *kringv1.Weights, now time.Time) ring.Weights {
-	w := ring.Weights{Load: toSkew(stored.GetLoad()), Bytes: toSkew(stored.GetBytes())}
+	w := ring.Weights{Load: toSkew(stored.GetLoad()), Bytes: toSkew(stored.GetBytes()), Near: nearOf(stored.GetLoad())}
+	w.Load.Least = 0 // it has the traffic of the last decision, and handovers are cheap at any traffic
 	if len(w.Load.Heavy) > 0 {
 		lasted := now.Sub(time.UnixMilli(stored.GetLoad().GetSetUnixMillis())) + windows*SampleEvery
 		w.MovableBytes = leastMovable
@@ -112,24 +118,34 @@ type quantity struct {
 	least        float64 // difference between nodes that matters
 	perPartition int     // how many nodes a partition counts on
 	nodesOf      func(*ring.Partition) []ring.Replica
+	copiesData   bool // so the plan must know what is too little to move
+}
+
+// outgrown reports whether the ordinary partitions were too light to make up for the heavy ones, and no longer are. The whole may have
+// grown in the same proportions, which changes no weight.
+func (q quantity) outgrown(t *ring.Table, stored *kringv1.Skew, least float64) bool {
+	ofNode := restOf(stored) * float64(q.perPartition) / float64(len(t.Members))
+	return q.copiesData && len(stored.GetPartitions()) > 0 && float64(stored.GetLeast())/ring.WholeWeight >= ofNode && least*(1+clearChange) < ofNode
 }
 
 // history has the last windows of one quantity.
 type history struct {
 	complete []window // the oldest first
 	sums     []float64
-	samples  uint32    // in sums
-	due      []float64 // the parts to which the last window would have changed the weights; nil: no change was due
+	near     map[ring.NodeID]float64 // sums too
+	samples  uint32                  // in sums
+	due      *kringv1.Skew           // to which the last window would have changed the weights; nil: no change was due
 }
 
 type window struct {
-	parts []float32 // of the total, by partition
+	parts []float32               // of the total, by partition
+	near  map[ring.NodeID]float64 // relative to the total, and no part of it
 	total float64
 }
 
 // look adds a sample, and returns new weights; nil: the stored ones stay. It waits for a second window that agrees, so that it does not
 // weigh the first half of a change.
-func (h *history) look(t *ring.Table, q quantity, stored *kringv1.Skew, amounts []float64, now time.Time) *kringv1.Skew {
+func (h *history) look(t *ring.Table, q quantity, stored *kringv1.Skew, amounts []float64, near map[ring.NodeID]float64, now time.Time) *kringv1.Skew {
 	age := now.Sub(time.UnixMilli(stored.GetSetUnixMillis()))
 	recent := age < memory*windows*SampleEvery*time.Duration(stored.GetWindowSamples())
 	samples, nextSamples := uint32(1), uint32(1)
@@ -137,25 +153,25 @@ func (h *history) look(t *ring.Table, q quantity, stored *kringv1.Skew, amounts 
 		samples = stored.GetWindowSamples()
 		nextSamples = min(samples*windowGrowth, maxWindowSamples)
 	}
-	if !h.add(amounts, samples) {
+	if !h.add(amounts, near, samples) {
 		return nil
 	}
-	old := partsOf(stored, len(amounts))
-	next := h.lasting(stored, old)
+	next := h.lasting(stored, partsOf(stored, len(amounts)))
+	whole := 1 + h.lastingNear(t, stored, next)
 	var totals [windows]float64
 	for i := range h.complete {
 		totals[i] = h.complete[i].total
 	}
 	slices.Sort(totals[:])
 	least := q.least / max(totals[windows/2], q.least)
-	matters := max(least, leastShare*float64(q.perPartition)/float64(len(t.Members)))
-	wasDue, due := h.due, partsOf(next, len(amounts))
+	matters := max(least, leastShare*whole*float64(q.perPartition)/float64(len(t.Members)))
+	wasDue := h.due
 	h.due = nil
-	if least == 1 || misjudged(t, q, old, due) <= matters {
+	if least == 1 || misjudged(t, q, stored, next) <= matters && !q.outgrown(t, stored, least) {
 		return nil
 	}
-	if wasDue == nil || misjudged(t, q, wasDue, due) > matters {
-		h.due = due
+	if wasDue == nil || misjudged(t, q, wasDue, next) > matters {
+		h.due = next
 		return nil
 	}
 	next.Least, next.SetUnixMillis, next.WindowSamples = uint32(least*ring.WholeWeight), now.UnixMilli(), nextSamples
@@ -163,9 +179,12 @@ func (h *history) look(t *ring.Table, q quantity, stored *kringv1.Skew, amounts 
 }
 
 // add adds a sample to the present window. It reports whether that has ended the window, and all windows are filled.
-func (h *history) add(amounts []float64, samples uint32) bool {
+func (h *history) add(amounts []float64, near map[ring.NodeID]float64, samples uint32) bool {
 	if len(h.sums) != len(amounts) {
-		*h = history{sums: make([]float64, len(amounts))}
+		*h = history{sums: make([]float64, len(amounts)), near: map[ring.NodeID]float64{}}
+	}
+	for id, load := range near {
+		h.near[id] += load
 	}
 	total := 0.0
 	for i, a := range amounts {
@@ -176,7 +195,11 @@ func (h *history) add(amounts []float64, samples uint32) bool {
 	if h.samples < samples {
 		return false
 	}
-	w := window{parts: make([]float32, len(amounts)), total: total / float64(h.samples)}
+	w := window{parts: make([]float32, len(amounts)), near: h.near, total: total / float64(h.samples)}
+	for id, load := range w.near {
+		w.near[id] = min(load/max(total, 1), mostNear)
+	}
+	h.near = map[ring.NodeID]float64{}
 	for i := 0; total > 0 && i < len(amounts); i++ {
 		w.parts[i] = float32(h.sums[i] / total)
 	}
@@ -185,13 +208,18 @@ func (h *history) add(amounts []float64, samples uint32) bool {
 	return len(h.complete) == windows
 }
 
-// partsOf returns the part of the whole that weights give each partition.
-func partsOf(s *kringv1.Skew, partitions int) []float64 {
+// restOf returns the part of the whole that all ordinary partitions have together.
+func restOf(s *kringv1.Skew) float64 {
 	rest := 1.0
 	for _, weight := range s.GetWeights() {
 		rest -= float64(weight) / ring.WholeWeight
 	}
-	parts := slices.Repeat([]float64{max(rest, 0) / float64(max(partitions-len(s.GetWeights()), 1))}, partitions)
+	return max(rest, 0)
+}
+
+// partsOf returns the part of the whole that weights give each partition.
+func partsOf(s *kringv1.Skew, partitions int) []float64 {
+	parts := slices.Repeat([]float64{restOf(s) / float64(max(partitions-len(s.GetWeights()), 1))}, partitions)
 	for i, id := range s.GetPartitions() {
 		if int(id) < partitions {
 			parts[id] = float64(s.GetWeights()[i]) / ring.WholeWeight
@@ -205,8 +233,19 @@ type heavy struct {
 	part      float64
 }
 
-// lasting returns the stored weights with the changes that have lasted. A part changes to its median if each window is nearer to the
-// median than to the old part.
+// median returns the median of a value in all windows. It has lasted if it clearly differs from old, and each window is nearer to it.
+func (h *history) median(old float64, of func(*window) float64) (median float64, lasted bool) {
+	var seen [windows]float64
+	for i := range h.complete {
+		seen[i] = of(&h.complete[i])
+	}
+	slices.Sort(seen[:])
+	median = seen[windows/2]
+	middle := (old + median) / 2
+	return median, math.Abs(median-old) > clearChange*max(median, old) && (seen[0] > middle || seen[windows-1] < middle)
+}
+
+// lasting returns the stored weights with the changes that have lasted.
 func (h *history) lasting(stored *kringv1.Skew, old []float64) *kringv1.Skew {
 	wasHeavy := make(map[uint32]bool, len(stored.GetPartitions()))
 	for _, id := range stored.GetPartitions() {
@@ -214,14 +253,7 @@ func (h *history) lasting(stored *kringv1.Skew, old []float64) *kringv1.Skew {
 	}
 	var found []heavy
 	for id, part := range old {
-		var seen [windows]float64
-		for i := range h.complete {
-			seen[i] = float64(h.complete[i].parts[id])
-		}
-		slices.Sort(seen[:])
-		median := seen[windows/2]
-		middle := (part + median) / 2
-		if math.Abs(median-part) > clearChange*max(median, part) && (seen[0] > middle || seen[windows-1] < middle) {
+		if median, lasted := h.median(part, func(w *window) float64 { return float64(w.parts[id]) }); lasted {
 			found = append(found, heavy{uint32(id), median})
 		} else if wasHeavy[uint32(id)] {
 			found = append(found, heavy{uint32(id), part})
@@ -253,7 +285,8 @@ func heaviest(found []heavy, partitions int) *kringv1.Skew {
 
 // misjudged returns the largest difference between old and new parts: at one node now, or at one partition. The second covers the nodes
 // that a later plan may give this partition to.
-func misjudged(t *ring.Table, q quantity, old, next []float64) (largest float64) {
+func misjudged(t *ring.Table, q quantity, was, is *kringv1.Skew) (largest float64) {
+	old, next := partsOf(was, len(t.Partitions)), partsOf(is, len(t.Partitions))
 	ofNode := make(map[ring.NodeID]float64, len(t.Members))
 	for i := range t.Partitions {
 		difference := next[i] - old[i]
@@ -265,5 +298,5 @@ func misjudged(t *ring.Table, q quantity, old, next []float64) (largest float64)
 	for _, difference := range ofNode {
 		largest = max(largest, math.Abs(difference))
 	}
-	return largest
+	return max(largest, nearMisjudged(t, nearOf(was), nearOf(is)))
 }

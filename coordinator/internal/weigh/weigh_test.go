@@ -96,3 +96,43 @@ func TestBalanceAddsUpByNode(t *testing.T) {
 	require.Len(t, b.GetHeavy(), 2)
 	require.True(t, b.GetHeavy()[0].GetHot() && b.GetHeavy()[0].GetLarge() && !b.GetHeavy()[1].GetHot())
 }
+
+func TestNearReadsAreLoadOfTheirNode(t *testing.T) {
+	table, sample := cluster(t, 3), NewSample(1024)
+	sample.Load, sample.Near["n0"], sample.Near["n2"] = rates(300, 0), 300, 50
+	b := Balance(table, nil, &sample, []ring.NodeTarget{{Node: "n0", LoadShare: 0.5}, {Node: "n1", LoadShare: 0.5}, {Node: "n2"}})
+	require.InDelta(t, 400, b.GetNodes()[0].GetLoad(), 10)
+	require.InDelta(t, 300, b.GetNodes()[0].GetLoadShare(), 0.01, "n2 should be no primary, so its reads are not shared")
+	require.InDelta(t, 650, b.GetLoad(), 0.01)
+
+	for level, nodes := range map[uint32][]string{ring.BalanceLevel - 1: nil, ring.BalanceLevel: {"n0", "n2"}} {
+		var w Weigher
+		var next *kringv1.Weights
+		table.Settings.Level = level
+		for range windows + 1 {
+			next = w.Look(table, nil, &sample, time.Unix(1e9, 0))
+		}
+		require.Equal(t, nodes, next.GetLoad().GetNearNodes())
+	}
+	events := Explain(&kringv1.Weights{Load: &kringv1.Skew{Partitions: []uint32{9, 8, 7, 6}}}, b, &sample)
+	require.Len(t, events, 1)
+	require.Regexp(t, `^n0 has 1.3\d times its share of the requests, and 7\d% of them are near reads; hottest partitions: 9 8 7$`, events[0].GetText())
+}
+
+func TestBytesThatGrowInProportionAreWeighedAgain(t *testing.T) {
+	var w Weigher
+	var stored *kringv1.Weights
+	table, now, leasts := cluster(t, 6), time.Unix(1e9, 0), []uint32{}
+	for _, total := range []float64{100 << 20, 1 << 30, 10 << 30} {
+		sample := NewSample(1024)
+		sample.Bytes = rates(total/2, 0)
+		sample.Bytes[5] = total / 2
+		for range 50 {
+			now = now.Add(SampleEvery)
+			if next := w.Look(table, stored, &sample, now); next != nil {
+				stored, leasts = next, append(leasts, next.GetBytes().GetLeast())
+			}
+		}
+	}
+	require.InEpsilonSlice(t, []uint32{320_000, 31_250}, leasts, 0.01)
+}

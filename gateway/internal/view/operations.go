@@ -123,7 +123,7 @@ func Limits(r *kringv1.Rebalance) api.Limits {
 	return api.Limits{
 		Paused: r.GetPaused(), TransfersPerNode: r.GetTransfersPerNode(), Transfers: r.GetTransfers(),
 		NodeBytesPerSecond: r.GetNodeBytesPerSecond(), RepairFloorBytesPerSecond: r.GetRepairFloorBytesPerSecond(),
-		Guard: api.Guard{Off: r.GetGuard().GetOff(), P99Micros: r.GetGuard().GetP99Micros()},
+		Guard: api.Guard{Off: r.GetGuard().GetOff(), P99Micros: r.GetGuard().GetP99Micros()}, BalancePaused: r.GetBalancePaused(),
 	}
 }
 
@@ -132,7 +132,7 @@ func RebalanceOf(s *api.Limits) *kringv1.Rebalance {
 	return &kringv1.Rebalance{
 		Paused: s.Paused, TransfersPerNode: s.TransfersPerNode, Transfers: s.Transfers, NodeBytesPerSecond: s.NodeBytesPerSecond,
 		RepairFloorBytesPerSecond: s.RepairFloorBytesPerSecond,
-		Guard:                     &kringv1.Guard{Off: s.Guard.Off, P99Micros: s.Guard.P99Micros},
+		Guard:                     &kringv1.Guard{Off: s.Guard.Off, P99Micros: s.Guard.P99Micros}, BalancePaused: s.BalancePaused,
 	}
 }
 

@@ -30,17 +30,31 @@ func newRebalance() *cobra.Command {
 		Request:   cli.Document(api.RebalancePath), Table: printRebalance, Register: preview.register, Instead: preview.run,
 	}.Command()
 	cmd.AddCommand(
-		changingLimits(&cobra.Command{
-			Use: "pause", Short: "Pause moves for drains and balance",
-			Long: "Start no new moves for drains and balance until \"kring rebalance resume\". Running moves finish, and\n" +
-				"re-replication of partitions with too few copies continues.",
-		}, func(l *api.Limits) error { l.Paused = true; return nil }),
+		newPause(),
 		changingLimits(&cobra.Command{
 			Use: "resume", Short: "Resume moves", Long: "Resume moves after \"kring rebalance pause\".",
-		}, func(l *api.Limits) error { l.Paused = false; return nil }),
+		}, func(l *api.Limits) error { l.Paused, l.BalancePaused = false, false; return nil }),
 		newLimits(),
 	)
 	return cmd
+}
+
+func newPause() *cobra.Command {
+	var balance bool
+	cmd := &cobra.Command{
+		Use: "pause", Short: "Pause moves for drains and balance",
+		Long: `Start no new moves for drains and balance until "kring rebalance resume". Running moves finish, and
+re-replication of partitions with too few copies continues.
+
+With --balance, only the automatic balance stops: Kring acts on no new skew, and moves copies for balance only while an
+operation runs. Drains and joins continue, and primaries still return after a restart. This needs cluster level 10.`,
+		Example: "  kring rebalance pause\n  kring rebalance pause --balance",
+	}
+	cmd.Flags().BoolVar(&balance, "balance", false, "pause only the automatic balance")
+	return changingLimits(cmd, func(l *api.Limits) error {
+		l.Paused, l.BalancePaused = !balance, balance || l.BalancePaused
+		return nil
+	})
 }
 
 // rebalancePreview has the flags for the dry run of kring rebalance.
@@ -156,8 +170,11 @@ func parseRate(flag, text string, into *uint64) error {
 
 func printLimits(w io.Writer, l *api.Limits) error {
 	state := "run"
-	if l.Paused {
+	switch {
+	case l.Paused:
 		state = "are paused, except for repair"
+	case l.BalancePaused:
+		state = "run, but the automatic balance is paused"
 	}
 	guard := "calculated from the latency before the moves"
 	switch {
