@@ -33,7 +33,8 @@ type BusyPrefix struct {
 	Rates
 }
 
-// BusyPartition is a partition with many requests. Node is the one that serves them.
+// BusyPartition is a partition with many requests. Node is the one that serves them. For a key, it is the one that serves most
+// requests of the partition; empty: that is not known.
 type BusyPartition struct {
 	Partition       uint32  `json:"partition"`
 	Node            string  `json:"node"`

@@ -49,16 +49,30 @@ func Busy(table *ring.Table, answers []client.NodeBusy, listed int) api.Busy {
 		p.Prefix, p.PrefixBase64 = textOrBase64(r.GetKey())
 		v.Prefixes = append(v.Prefixes, p)
 	}
+	partitions = traffic.Busiest(partitions, len(partitions))
 	for _, r := range sumOf(members, (*kringv1.GetBusyResponse).GetKeys, listed) {
 		r.Partition = uint32(ring.PartitionOf(r.GetKey(), uint32(len(table.Partitions))))
-		k := api.BusyKey{BusyPartition: busyPartition(table.Partitions[r.GetPartition()].Primary.Node, r)}
+		node := onlyAnswerer(table, r)
+		if at := slices.IndexFunc(partitions, func(p *traffic.Row) bool { return p.GetPartition() == r.GetPartition() }); at >= 0 && node == "" {
+			node = counter[partitions[at]]
+		}
+		k := api.BusyKey{BusyPartition: busyPartition(node, r)}
 		k.Key, k.KeyBase64 = textOrBase64(r.GetKey())
 		v.Keys = append(v.Keys, k)
 	}
-	for _, r := range traffic.Busiest(partitions, listed) {
+	for _, r := range partitions[:min(len(partitions), listed)] {
 		v.Partitions = append(v.Partitions, busyPartition(counter[r], r))
 	}
 	return v
+}
+
+// onlyAnswerer returns the primary of a key if near reads cannot be most of its load. Otherwise only the nodes know who answers.
+func onlyAnswerer(table *ring.Table, key *traffic.Row) ring.NodeID {
+	zoned := slices.ContainsFunc(table.Members, func(m ring.Member) bool { zone, _ := ring.SplitZone(m.Zone); return zone != "" })
+	if zoned && key.GetReadsPerSecond() > key.GetWritesPerSecond() {
+		return ""
+	}
+	return table.Partitions[key.GetPartition()].Primary.Node
 }
 
 // sumOf adds up the rows with the same name, and returns the busiest. It leaves out the pages of collections.
