@@ -33,6 +33,10 @@ func (c *Cluster) notes(t *trial, whole *plan.Outcome) []string {
 			add("the weight of %s changes from %d to %d", id, op.GetWeightBefore(), m.Weight)
 		case state.OpZone:
 			add("the zone of %s changes from %s to %s", id, plan.ZoneText(op.GetZoneBefore()), plan.ZoneText(m.Zone))
+			_, was := ring.SplitZone(op.GetZoneBefore())
+			if _, is := ring.SplitZone(m.Zone); was != "" && is == "" {
+				add("%s loses its machine: write the zone as %s, or first run 'kring level raise'", id, ring.JoinZone(m.Zone, was))
+			}
 		}
 		if state.Leaves(op) && c.Input.View[m.Node].Health == plan.Failed {
 			add("%s is down: its copies are re-replicated from the others", id)

@@ -55,6 +55,13 @@ func (c *Cluster) Try(request *kringv1.Operation) (*kringv1.StartOperationRespon
 		return nil, err
 	}
 	out := &kringv1.OperationPlan{Verdict: verdict, Nodes: c.nodes(whole), Notes: c.notes(t, whole)}
+	note, warning := compareGroups(t.before, whole.End.Table)
+	if note != "" {
+		out.Notes = append(out.Notes, note)
+	}
+	if warning != "" {
+		verdict.Warnings = append(verdict.Warnings, warning)
+	}
 	for i := range whole.Moves {
 		m := &whole.Moves[i]
 		if len(out.GetMoves()) < maxMoves {

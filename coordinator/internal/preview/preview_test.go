@@ -2,6 +2,7 @@ package preview
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -213,5 +214,26 @@ func TestAReplacementMovesEachCopyOnce(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestChangesThatLoseTheGainOfGroups(t *testing.T) {
+	w := newWorld(t, plain(9))
+	require.Contains(t, w.try(&kringv1.Operation{Kind: state.OpGroups, GroupSize: 3}).GetNotes()[3], "have 3 distinct sets of copies")
+	w.Start(&kringv1.Operation{Kind: state.OpGroups, GroupSize: 3})
+	grouped, err := plan.ToEnd(w.cluster().input())
+	require.NoError(t, err)
+	w.State.Table = grouped.End.Table
+	for name, c := range map[string]struct {
+		op    *kringv1.Operation
+		loses bool
+	}{
+		"five copies":   {&kringv1.Operation{Kind: state.OpReplication, Replicas: 5}, true},
+		"mixed weights": {&kringv1.Operation{Kind: state.OpWeight, NodeId: "n1", Weight: 200}, true},
+		"a joiner":      {&kringv1.Operation{Kind: state.OpRebalance, Add: 1}, false},
+		"no groups":     {&kringv1.Operation{Kind: state.OpGroups}, false},
+	} {
+		warnings := fmt.Sprint(w.try(c.op).GetVerdict().GetWarnings())
+		require.Equal(t, c.loses, strings.Contains(warnings, "the groups lose their gain"), "%s: %s", name, warnings)
 	}
 }

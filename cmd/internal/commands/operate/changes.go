@@ -97,7 +97,8 @@ func newZone() *cobra.Command {
 	return operate{
 		use: "zone NODE [ZONE]", short: "Change the zone of a node", least: 1, most: 2, what: "NODE and ZONE, or NODE and --none",
 		long: `Set the zone of NODE. Copies of a partition are spread over as many zones as possible. The setting overrides the node's
---zone, also after restarts, until you set it to "default". With --none, NODE is a zone of its own.`,
+--zone, also after restarts, until you set it to "default". With --none, NODE is a zone of its own. From cluster level 10,
+NODE keeps its --machine.`,
 		example: "  kring zone n3 rack-2 --dry-run\n  kring zone n3 rack-2 --wait\n  kring zone n3 --none\n  kring zone n3 default",
 		register: func(cmd *cobra.Command) {
 			cmd.Flags().BoolVar(&none, "none", false, "no zone, even if the node was started with one")
@@ -142,12 +143,14 @@ falls with N.`,
 func newGroups() *cobra.Command {
 	var none bool
 	return operate{
-		use: "groups SIZE", short: "Keep each partition within a small group of nodes", least: 0, most: 1, what: "SIZE, or --none",
+		show: showGroups, use: "groups [SIZE]", short: "Keep each partition within a small group of nodes", least: 0, most: 1, what: "SIZE, or --none",
 		long: `Keep the copies of each partition within one group of at least SIZE nodes. Choose the number of copies as SIZE. The
-coordinators form the groups across zones; "kring members" shows them. From about nine nodes, a cluster then serves more
+coordinators form the groups across zones. From about nine nodes, a cluster then serves more
 writes, and fewer combinations of lost disks lose data. In return, a single node that joins or leaves moves up to twice
-as much data. The change itself moves up to half of all copies. --none ends the groups, and moves nothing.`,
-		example:  "  kring groups 3 --dry-run\n  kring groups 3 --wait\n  kring groups --none",
+as much data. The change itself moves up to half of all copies. --none ends the groups, and moves nothing.
+
+Without arguments, show the groups and the number of distinct sets of copies. The fewer sets, the larger the gain.`,
+		example:  "  kring groups\n  kring groups 3 --dry-run\n  kring groups 3 --wait\n  kring groups --none",
 		register: func(cmd *cobra.Command) { cmd.Flags().BoolVar(&none, "none", false, "end the groups") },
 		request: func(args []string) (api.OperationRequest, error) {
 			r := api.OperationRequest{Kind: "set_groups", None: none}

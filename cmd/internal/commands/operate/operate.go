@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -33,6 +34,8 @@ type operate struct {
 	register func(cmd *cobra.Command)
 	// request returns the operation to start
 	request func(args []string) (api.OperationRequest, error)
+	// show prints the present state, if the command has no arguments and none of the flags of a change; may be nil
+	show func(ctx context.Context, w io.Writer, c *rest.Client, format string) error
 }
 
 // operateFlags are the flags of every command that starts an operation.
@@ -50,6 +53,13 @@ func (o operate) command() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if flags.dryRun && flags.wait {
 				return exit.Usagef("--dry-run starts nothing that --wait could wait for: give one of them")
+			}
+			if o.show != nil && len(args) == 0 && !flags.dryRun && !flags.wait && !cmd.Flags().Changed("none") {
+				return flags.Session(cmd, func(ctx context.Context, c *rest.Client) error {
+					ctx, cancel := context.WithTimeout(ctx, flags.Timeout)
+					defer cancel()
+					return o.show(ctx, cmd.OutOrStdout(), c, flags.format)
+				})
 			}
 			r, err := o.request(args)
 			if err != nil {
