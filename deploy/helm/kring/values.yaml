@@ -60,7 +60,7 @@ node:
   extraEnv: []
 
 gateway:
-  replicas: 2
+  replicas: 3 # at least one in each zone
   resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {memory: 512Mi}}
   allowHosts: [] # host names that clients use, besides those of the services and the ingress
   # A gateway reads from copies in the zone of its machine. For that, gateways may list the EndpointSlices of the namespace.
@@ -75,6 +75,9 @@ gateway:
 
 service:
   type: ClusterIP
+  # Sends an application to the gateways in its zone, if one is ready there. It needs gateway.zones and Kubernetes 1.31.
+  # With "", any gateway gets the connection.
+  trafficDistribution: PreferClose
   annotations: {}
 
 # Gateways also serve Redis's protocol, at port 6379 of the service. With security.enabled, clients need TLS and a token.

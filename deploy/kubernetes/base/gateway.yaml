@@ -50,7 +50,7 @@ metadata:
     app.kubernetes.io/component: gateway
 spec:
   strategy: {rollingUpdate: {maxUnavailable: 0, maxSurge: 1}}
-  replicas: 2
+  replicas: 3
   selector:
     matchLabels:
       app.kubernetes.io/name: kring

@@ -12,6 +12,10 @@ metadata:
 spec:
   {{- if not .Values.manifests }}
   type: {{ .Values.service.type }}
+  {{- $distribution := dig "trafficDistribution" "PreferClose" .Values.service }}
+  {{- if and $distribution .Values.node.zones (dig "zones" true .Values.gateway) (semverCompare ">=1.31.0-0" .Capabilities.KubeVersion.Version) }}
+  trafficDistribution: {{ $distribution }}
+  {{- end }}
   {{- end }}
   selector:
     {{- include "kring.selector" (list . "gateway") | nindent 4 }}
