@@ -26,14 +26,12 @@ func TestDemonstration(t *testing.T) {
 	data := filepath.Join(t.TempDir(), "cluster")
 	d := openDashboard(t, browser.Open(t), startDev(t, "--processes", "--data", data))
 	d.Click("Start traffic")
-	for percent := 10; percent < 100; percent += 10 { // a busy machine may be slow, but must make progress
-		d.Until(fmt.Sprintf(`(t => t.innerText.includes('requests/s') || parseFloat(t.querySelector('.bar b')?.style.width) > %d)(
-			document.querySelector('#traffic'))`, percent))
-	}
-	d.UntilText("#traffic", "400 requests/s on 100 MB")
+	d.awaitTraffic()
 	d.Click("Add a node")
 	d.UntilText("#story", "n4 takes a little from everyone")
 	d.awaitMoves("n4 has its share")
+
+	d.requireButtonsNearTheRing(t)
 
 	pid := d.dev.pidOf(t, "n2")
 	d.Click("Kill n2")
@@ -78,6 +76,26 @@ func TestDemonstration(t *testing.T) {
 	require.NotContains(t, again.stop(t), "  n1 ")
 }
 
+// requireButtonsNearTheRing looks at the page on a phone.
+func (d *dashboard) requireButtonsNearTheRing(t *testing.T) {
+	d.Resize(390, 844)
+	defer d.Resize(1440, 900)
+	d.UntilText("#handy", "Kill n4")
+	require.Regexp(t, `(?s)Add a node.*Make keys hot`, d.Text("#handy"))
+	var height float64
+	d.Eval(`document.querySelector('#handy').getBoundingClientRect().bottom - document.querySelector('#ring').getBoundingClientRect().top`, &height)
+	require.Less(t, height, 480.0, "the ring and the buttons fit on one screen")
+}
+
+// awaitTraffic waits until the sample traffic has loaded its keys.
+func (d *dashboard) awaitTraffic() {
+	for percent := 10; percent < 100; percent += 10 { // a busy machine may be slow, but must make progress
+		d.Until(fmt.Sprintf(`(t => t.innerText.includes('requests/s') || parseFloat(t.querySelector('.bar b')?.style.width) > %d)(
+			document.querySelector('#traffic'))`, percent))
+	}
+	d.UntilText("#traffic", "400 requests/s on 100 MB")
+}
+
 // awaitMoves waits while an operation makes progress, until the chart has its mark.
 func (d *dashboard) awaitMoves(mark string) {
 	for percent := 10; percent < 100; percent += 10 {
@@ -112,6 +130,7 @@ func (d *devRun) pidOf(t *testing.T, id string) int {
 // TestDevSettingsAndOrders checks in both modes that the flags reach the gateway, and who may give orders.
 func TestDevSettingsAndOrders(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	for _, processes := range []string{"--processes=false", "--processes"} {
 		t.Run(processes, func(t *testing.T) {
 			data := filepath.Join(t.TempDir(), "cluster")

@@ -1,7 +1,6 @@
 package view
 
 import (
-	"math"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
@@ -59,6 +58,9 @@ func Operation(op *kringv1.Operation) api.Operation {
 	}
 	if op.GetState() == kringv1.OperationState_OPERATION_STATE_DONE {
 		v.Minimum = amount(op.GetMinimum())
+		if v.Moved != nil && v.Moved.Copies > 0 { // the stored total is only the announcement
+			v.CopiesTotal, v.BytesTotal = v.Moved.Copies, v.Moved.Bytes
+		}
 	}
 	return v
 }
@@ -81,7 +83,7 @@ func Progress(p *kringv1.OperationProgress) api.Operation {
 	v := Operation(p.GetOperation())
 	if p.GetOperation().GetEndedUnixMillis() == 0 {
 		v.Progress = &api.Progress{CopiesLeft: int(p.GetCopiesLeft()), CopiesMoving: int(p.GetCopiesMoving()), BytesLeft: p.GetBytesLeft(), BytesPerSecond: p.GetBytesPerSecond(), EtaMillis: p.GetEtaMillis()}
-		v.Progress.Percent = int(math.Round(100 * v.Fraction()))
+		v.Progress.Percent = v.Percent()
 	}
 	return v
 }
@@ -91,6 +93,7 @@ func Operations(r *kringv1.ListOperationsResponse) api.Operations {
 	for i, p := range r.GetOperations() {
 		v.Operations[i] = Progress(p)
 	}
+	sumUpJoins(v.Operations)
 	return v
 }
 
@@ -140,7 +143,8 @@ func Rebalance(r *kringv1.GetRebalanceResponse) api.Rebalance {
 	v := api.Rebalance{
 		Settings: Limits(r.GetRebalance()), MovesLeft: int(r.GetMovesLeft()), BytesLeft: r.GetBytesLeft(),
 		BytesPerSecond: r.GetBytesPerSecond(), EtaMillis: r.GetEtaMillis(), GuardMicros: r.GetGuardP99Micros(),
-		GuardShare: r.GetGuardShare(), Nodes: viewBalance(r.GetNodes()), Transfers: make([]api.Transfer, len(r.GetTransfers())),
+		GuardShare: r.GetGuardShare(), LimitedBy: r.GetLimitedBy(),
+		Nodes: viewBalance(r.GetNodes()), Transfers: make([]api.Transfer, len(r.GetTransfers())),
 		Clients: api.Clients{RequestsPerSecond: r.GetClients().GetRequestsPerSecond(), P50Micros: r.GetClients().GetP50Micros(), P99Micros: r.GetClients().GetP99Micros(),
 			ErrorsPerSecond: r.GetClients().GetErrorsPerSecond()},
 	}
