@@ -61,6 +61,12 @@ type stories struct {
 // unordered is the subject of the moves without an operation.
 const unordered = "moves"
 
+// unorderedNames names them by their most urgent reason.
+var unorderedNames = map[ring.Reason]string{
+	ring.ReasonRepair: "moves for missing copies", ring.ReasonDrain: "moves off nodes that drain or lack space",
+	ring.ReasonSpread: "moves to other zones or machines", ring.ReasonBalance: "moves for balance",
+}
+
 // tellChanges stores the events that are due.
 func (l *leader) tellChanges(now time.Time) error {
 	t := l.mapFeed.table()
@@ -104,15 +110,15 @@ func changesOf(l *plan.Remaining) map[string]storyFacts {
 	if len(all) > 0 {
 		return all
 	}
-	c := storyFacts{name: "moves for balance"}
+	c, reason := storyFacts{}, ring.ReasonBalance
 	for i := range l.Moves {
-		if m := &l.Moves[i]; !m.To.IsZero() && l.View[m.To.Node].Health == plan.Healthy {
-			c.left++
-			if m.Reason == ring.ReasonRepair {
-				c.name = "moves for missing copies"
-			}
+		m := &l.Moves[i]
+		held := m.Reason == ring.ReasonBalance && !m.UnderWay && l.Control.Rebalance.GetBalancePaused()
+		if !held && !m.To.IsZero() && l.View[m.To.Node].Health == plan.Healthy {
+			c.left, reason = c.left+1, min(reason, m.Reason)
 		}
 	}
+	c.name = unorderedNames[reason]
 	if c.left > 0 {
 		all[unordered] = c
 	}

@@ -61,3 +61,11 @@ func TestJoinsHaveOneStory(t *testing.T) {
 		return map[string]storyFacts{"joins": {name: "join of n8", left: 40, total: 50, operations: 1}}
 	}), "the copies of a join that has ended still count")
 }
+
+func TestMovesWithoutAnOperationNameTheirReason(t *testing.T) {
+	to := ring.Replica{Node: "n1", Store: 1}
+	l := &plan.Remaining{Moves: []plan.Move{{To: to, Reason: ring.ReasonBalance}, {To: to, Reason: ring.ReasonSpread}}}
+	require.Equal(t, storyFacts{name: "moves to other zones or machines", left: 2}, changesOf(l)[unordered])
+	l.Moves, l.Control.Rebalance = l.Moves[:1], &kringv1.Rebalance{BalancePaused: true}
+	require.Empty(t, changesOf(l))
+}

@@ -76,7 +76,7 @@ func TestVirtualEveryCallIsCountedOrExempt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		v := unstartedVirtual(t)
 		var server *grpc.Server
-		v.configure = func(c *Config) { c.Services = func(s *grpc.Server) { server = s } }
+		v.configure = func(c *Config) { c.Services = func(s grpc.ServiceRegistrar) { server = s.(*grpc.Server) } }
 		v.startAll(1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
 		v.healthy()
 		ctx, cancel := context.WithCancel(t.Context())

@@ -34,6 +34,7 @@ func (p *placer) choosePrimaries() {
 	})
 	p.returnToOwners()
 	p.levelPrimaries()
+	p.returnToOwners() // otherwise the next plan would use the room that levelling has left
 	if p.prefersZones {
 		p.fillPrimaries()
 	}

@@ -62,6 +62,7 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 		}
 		if why == near.Follower {
 			c.near.Count(why)
+			c.near.NoteValue(len(o.response.GetValue()))
 			q.shared = w.shared
 			return o.result()
 		}
@@ -74,6 +75,7 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 	w.request.InZone = m == nil && why == near.Primary && c.near.ReadsStay(t, p)
 	response, err := c.askPrimary(ctx, q, w)
 	w.request.InZone = false
+	c.near.NoteValue(len(response.GetValue()))
 	if why != near.Primary && response != nil {
 		c.near.AnsweredFar(time.Since(began), uint64(len(response.GetValue())))
 	}
@@ -84,7 +86,7 @@ func (c *Client) readInZone(ctx context.Context, q *call, w *waiter) (*kringv1.R
 // time to the primary.
 func (c *Client) askFollower(ctx context.Context, q *call, w *waiter, m *ring.Member, now time.Time) (o outcome, bytes uint64) {
 	deadline, ownTime := w.deadline, w.ownTime
-	w.deadline, w.ownTime, w.request.Near = now.Add(min(near.Patience, deadline.Sub(now)/2)), true, true
+	w.deadline, w.ownTime, w.request.Near = now.Add(min(c.near.FirstWait(now), deadline.Sub(now)/2)), true, true
 	w.progress.Limit = now.Add(deadline.Sub(now) / 2)
 	o = c.send(ctx, q, w, m)
 	bytes = max(w.progress.Bytes(), uint64(len(o.response.GetValue())))

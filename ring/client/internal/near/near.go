@@ -34,6 +34,8 @@ const (
 	LeastProgress = 32 << 10
 	// transferRate is in bytes a second. The time that an answer takes at this rate says nothing about its node.
 	transferRate = 32 << 20
+	// A node loads a whole value before it sends a byte. So for largeFor after a value of largeBytes or more, reads wait longer.
+	largeBytes, largeFor = 1 << 20, time.Minute
 	// After a failure, a follower gets no reads for leastPause. Then one read tries it. Each further failure doubles the pause.
 	leastPause = 250 * time.Millisecond
 	mostPause  = 8 * time.Second
@@ -47,9 +49,15 @@ const (
 type Chooser struct {
 	zone   atomic.Pointer[string]
 	beside ring.NodeID
-	copies sync.Map // *Copy by ring.NodeID; it has only nodes of the zone
-	far    mean     // of reads at primaries in other zones
+	copies sync.Map                   // *Copy by ring.NodeID; it has only nodes of the zone
+	far    mean                       // of reads at primaries in other zones
+	large  atomic.Pointer[largeValue] // the largest recent one; nil: none
 	counts [outcomes]atomic.Uint64
+}
+
+type largeValue struct {
+	bytes int
+	at    time.Time
 }
 
 // Copy is what a Chooser knows about a node in its zone.
@@ -164,8 +172,30 @@ func (c *Chooser) AnsweredFar(took time.Duration, bytes uint64) {
 	c.far.add(min(withoutTransfer(took, bytes), Patience))
 }
 
+func transferTime(bytes uint64) time.Duration {
+	return time.Duration(float64(bytes) / transferRate * float64(time.Second))
+}
+
 func withoutTransfer(took time.Duration, bytes uint64) time.Duration {
-	return max(took-time.Duration(float64(bytes)/transferRate*float64(time.Second)), 1)
+	return max(took-transferTime(bytes), 1)
+}
+
+// NoteValue notes the size of a value that a read has returned.
+func (c *Chooser) NoteValue(bytes int) {
+	if bytes < largeBytes {
+		return
+	}
+	if now, old := time.Now(), c.large.Load(); old == nil || bytes >= old.bytes || now.Sub(old.at) > largeFor {
+		c.large.Store(&largeValue{bytes, now})
+	}
+}
+
+// FirstWait returns how long a read waits for the first data of a follower.
+func (c *Chooser) FirstWait(now time.Time) time.Duration {
+	if large := c.large.Load(); large != nil && now.Sub(large.at) <= largeFor {
+		return Patience + transferTime(uint64(large.bytes))
+	}
+	return Patience
 }
 
 // Count counts a read.

@@ -150,3 +150,13 @@ func TestHandoverMovesNoReadBetweenTheCopiesOfAZone(t *testing.T) {
 		}
 	}
 }
+
+func TestFollowerGetsTimeToLoadLargeValues(t *testing.T) {
+	c := NewChooser("b", "")
+	c.NoteValue(100)
+	require.Equal(t, Patience, c.FirstWait(time.Now()))
+	c.NoteValue(16 << 20)
+	c.NoteValue(1 << 20)
+	require.Equal(t, Patience+500*ms, c.FirstWait(time.Now()))
+	require.Equal(t, Patience, c.FirstWait(time.Now().Add(2*largeFor)))
+}
