@@ -27,6 +27,7 @@ type fakeOperations struct {
 	ends   string // state of the operation at its end
 	away   int    // number of requests that fail before one succeeds
 	limits api.Limits
+	older  bool // it knows no pause of the balance
 
 	moved, minimum *api.Work
 }
@@ -55,7 +56,9 @@ func (f *fakeOperations) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch path := r.URL.Path; {
 	case path == "/v1/cluster/rebalance" && r.Method == http.MethodPut:
+		f.limits = api.Limits{}
 		_ = json.Unmarshal(body, &f.limits)
+		f.limits.BalancePaused = f.limits.BalancePaused && !f.older
 		answer(200, f.limits)
 	case path == "/v1/cluster/rebalance":
 		answer(200, api.Rebalance{Settings: f.limits, Transfers: []api.Transfer{{Partition: 7, From: "n3", To: "n4", Reason: "drain", Phase: "snapshot"}}})
@@ -300,8 +303,13 @@ func TestOperationsAndLimits(t *testing.T) {
 	require.Contains(t, out, "guard (p99)   off")
 	kring("rebalance", "pause", "--addr", addr)
 	require.True(t, f.limits.Paused)
+	kring("rebalance", "pause", "--balance", "--addr", addr)
+	require.True(t, f.limits.Paused && f.limits.BalancePaused)
 	kring("rebalance", "resume", "--addr", addr)
-	require.False(t, f.limits.Paused)
+	require.False(t, f.limits.Paused || f.limits.BalancePaused)
+	f.older = true
+	_, _, refusal := kring("rebalance", "pause", "--balance", "--addr", addr)
+	require.Contains(t, refusal, "the balance is not paused")
 	_, out, _ = kring("rebalance", "--addr", addr)
 	require.Contains(t, out, "7          n3    n4  drain   snapshot")
 }

@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -52,7 +53,7 @@ operation runs. Drains and joins continue, and primaries still return after a re
 	}
 	cmd.Flags().BoolVar(&balance, "balance", false, "pause only the automatic balance")
 	return changingLimits(cmd, func(l *api.Limits) error {
-		l.Paused, l.BalancePaused = !balance, balance || l.BalancePaused
+		l.Paused, l.BalancePaused = l.Paused || !balance, l.BalancePaused || balance
 		return nil
 	})
 }
@@ -96,7 +97,11 @@ func changingLimits(cmd *cobra.Command, change func(l *api.Limits) error) *cobra
 		if err := change(&now.Settings); err != nil {
 			return nil, err
 		}
-		return c.SetLimits(ctx, now.Settings)
+		set, err := c.SetLimits(ctx, now.Settings)
+		if err == nil && now.Settings.BalancePaused && !set.BalancePaused {
+			return nil, errors.New("the balance is not paused, because the coordinators run an older release: upgrade them, and run 'kring level raise'")
+		}
+		return set, err
 	})
 }
 
