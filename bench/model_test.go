@@ -223,7 +223,8 @@ func (w *world) truth(all []request) (t truth) {
 		}
 		judged++
 	}
-	if t.held = !w.pace.Open(); !t.held && inTime/max(judged, 1) >= 0.98 {
+	t.held = !w.pace.Open()
+	if !t.held && inTime/max(judged, 1) >= 0.98 {
 		t.held, t.rate = true, w.pace.Rate*inTime/judged
 	}
 	return t

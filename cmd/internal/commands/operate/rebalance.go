@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -30,17 +31,31 @@ func newRebalance() *cobra.Command {
 		Request:   cli.Document(api.RebalancePath), Table: printRebalance, Register: preview.register, Instead: preview.run,
 	}.Command()
 	cmd.AddCommand(
-		changingLimits(&cobra.Command{
-			Use: "pause", Short: "Pause moves for drains and balance",
-			Long: "Start no new moves for drains and balance until \"kring rebalance resume\". Running moves finish, and\n" +
-				"re-replication of partitions with too few copies continues.",
-		}, func(l *api.Limits) error { l.Paused = true; return nil }),
+		newPause(),
 		changingLimits(&cobra.Command{
 			Use: "resume", Short: "Resume moves", Long: "Resume moves after \"kring rebalance pause\".",
-		}, func(l *api.Limits) error { l.Paused = false; return nil }),
+		}, func(l *api.Limits) error { l.Paused, l.BalancePaused = false, false; return nil }),
 		newLimits(),
 	)
 	return cmd
+}
+
+func newPause() *cobra.Command {
+	var balance bool
+	cmd := &cobra.Command{
+		Use: "pause", Short: "Pause moves for drains and balance",
+		Long: `Start no new moves for drains and balance until "kring rebalance resume". Running moves finish, and
+re-replication of partitions with too few copies continues.
+
+With --balance, only the automatic balance stops: Kring acts on no new skew, and moves copies for balance only while an
+operation runs. Drains and joins continue, and primaries still return after a restart. This needs cluster level 10.`,
+		Example: "  kring rebalance pause\n  kring rebalance pause --balance",
+	}
+	cmd.Flags().BoolVar(&balance, "balance", false, "pause only the automatic balance")
+	return changingLimits(cmd, func(l *api.Limits) error {
+		l.Paused, l.BalancePaused = l.Paused || !balance, l.BalancePaused || balance
+		return nil
+	})
 }
 
 // rebalancePreview has the flags for the dry run of kring rebalance.
@@ -82,7 +97,11 @@ func changingLimits(cmd *cobra.Command, change func(l *api.Limits) error) *cobra
 		if err := change(&now.Settings); err != nil {
 			return nil, err
 		}
-		return c.SetLimits(ctx, now.Settings)
+		set, err := c.SetLimits(ctx, now.Settings)
+		if err == nil && now.Settings.BalancePaused && !set.BalancePaused {
+			return nil, errors.New("the balance is not paused, because the coordinators run an older release: upgrade them, and run 'kring level raise'")
+		}
+		return set, err
 	})
 }
 
@@ -156,8 +175,11 @@ func parseRate(flag, text string, into *uint64) error {
 
 func printLimits(w io.Writer, l *api.Limits) error {
 	state := "run"
-	if l.Paused {
+	switch {
+	case l.Paused:
 		state = "are paused, except for repair"
+	case l.BalancePaused:
+		state = "run, but the automatic balance is paused"
 	}
 	guard := "calculated from the latency before the moves"
 	switch {

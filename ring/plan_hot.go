@@ -40,8 +40,9 @@ func (p *placer) newHotScale() *hotScale {
 		placer: p, bound: make([]float64, len(p.nodes)), free: make([]float64, len(p.nodes)),
 	}
 	p.setRanks(func(holder) bool { return true })
+	whole := 1 + p.near(func(n *placedNode) bool { return n.primaries.fair > 0 })/WholeWeight
 	for i := range p.nodes {
-		s.bins[i].fair = p.weightOfShare(p.nodes[i].primaryFair)
+		s.bins[i] = bin{fair: p.weightOfShare(p.nodes[i].primaries.fair) * whole, load: p.nodes[i].near}
 	}
 	s.countOrdinary()
 	for _, part := range p.hot.parts {
@@ -65,6 +66,14 @@ func (p *placer) newHotScale() *hotScale {
 		}
 	}
 	return s
+}
+
+// near returns the weight of the near reads of some nodes.
+func (p *placer) near(counts func(*placedNode) bool) (sum float64) {
+	for i := range p.nodes {
+		sum += p.nodes[i].near * float64(oneIf(counts(&p.nodes[i])))
+	}
+	return sum
 }
 
 func (s *hotScale) countOrdinary() {
@@ -100,8 +109,7 @@ func (s *hotScale) overloaded(node int32) bool { return s.scale.ratio(node, s.bo
 func (s *hotScale) starved(node int32) bool { return s.scale.ratio(node, s.free[node]) < 1-2*slack }
 
 func (s *hotScale) setLead(next step) {
-	s.take(next.part, next.from)
-	s.put(next.part, next.to)
+	s.move(next)
 	next.part.lead = next.to
 }
 
@@ -139,7 +147,7 @@ func (s *hotScale) moveCopy(from int32) bool {
 		})
 	})
 	if found {
-		s.replace(next.part, s.makesWay(next.part, next.to), next.to, ReasonBalance)
+		s.replace(next.part, s.makesWay(next.part, next.to), next.to)
 		s.setLead(next)
 	}
 	return found
@@ -147,13 +155,7 @@ func (s *hotScale) moveCopy(from int32) bool {
 
 // makesWay returns the holder whose copy of part should move to a node, or none.
 func (p *placer) makesWay(part *placedPartition, to int32) int32 {
-	best := holder{node: none}
-	for _, h := range part.holders {
-		if p.movable(part, h) && p.keepsPlace(part, h.node, to) && (best.node == none || p.lessNeeded(part, h, best)) {
-			best = h
-		}
-	}
-	return best.node
+	return p.leastNeeded(part, func(h holder) bool { return p.movable(part, h) && p.keepsPlace(part, h.node, to) }).node
 }
 
 // pinned reports whether the copy of part on node is exempt from the balance of ordinary copies.
