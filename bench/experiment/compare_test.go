@@ -65,6 +65,7 @@ func config(t *testing.T, start func(System) (Turn, error), steps ...string) Com
 }
 
 func TestRoundsAlternateAndEtcdsPeakDecidesTheRates(t *testing.T) {
+	wantFiveTimesEtcd(t)
 	var log []string
 	peaks := []float64{1000, 9000, 9000}
 	turns := 0
@@ -124,6 +125,7 @@ func TestAFailureEndsTheRunAndTheTurn(t *testing.T) {
 
 // TestRatiosSayInWhatTheGuaranteesDiffer checks every format of the output.
 func TestRatiosSayInWhatTheGuaranteesDiffer(t *testing.T) {
+	wantFiveTimesEtcd(t)
 	run := func(etcd Guarantee, failed uint64) (*Compare, string) {
 		var log []string
 		r, err := RunCompare(t.Context(), config(t, func(s System) (Turn, error) {
@@ -234,4 +236,11 @@ func TestGoalsOfTransactions(t *testing.T) {
 		met = append(met, row[len(row)-1])
 	}
 	assert.Equal(t, []string{"no", "yes", "no"}, met, "the worst round decides")
+}
+
+// wantFiveTimesEtcd gives the first ratio a goal, until the test ends.
+func wantFiveTimesEtcd(t *testing.T) {
+	published := goals[0]
+	t.Cleanup(func() { goals[0] = published })
+	goals[0].Bound = 5
 }
