@@ -25,6 +25,8 @@ type upgradable struct {
 
 	mu  sync.Mutex
 	old map[string]bool // members that run the old release
+	// zonedGateways gives new gateways a zone. The checked load expects all answers from primaries, so it must not run beside near reads.
+	zonedGateways bool
 }
 
 func startReleased(t *testing.T, commit string) *upgradable {
@@ -47,7 +49,7 @@ func startReleased(t *testing.T, commit string) *upgradable {
 			if u.old[m.ID] {
 				c.Binary = released
 			}
-			if zone := threeZones[m.ID]; zone != "" && (m.Role == local.Node || !u.old[m.ID]) {
+			if zone := threeZones[m.ID]; zone != "" && (m.Role == local.Node || !u.old[m.ID] && u.zonedGateways) {
 				c.Args = append(c.Args, "--zone", zone) // so a new gateway has a zone beside old nodes
 			}
 		},
@@ -61,6 +63,12 @@ func (u *upgradable) use(id string, old bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.old[id] = old
+}
+
+func (u *upgradable) zoneGateways(zoned bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.zonedGateways = zoned
 }
 
 // underLoad restarts members in turn with the old release or this build, while clients use one gateway.
@@ -84,6 +92,10 @@ func testUpgrade(t *testing.T, commit string) {
 	skipIfShort(t)
 	t.Parallel()
 	u := startReleased(t, commit)
+	var before api.Cluster
+	require.NoError(t, u.rest[0].JSON(t.Context(), api.ClusterPath, nil, &before))
+	hasNearReads := before.Level != nil && before.Level.Level >= ring.NearLevel
+	u.zoneGateways(!hasNearReads)
 	u.underLoad(t, 0, false, "c1", "n1", "c2", "n2", "g2")
 	_, err := u.rest[1].RaiseLevel(t.Context(), ring.NewestLevel)
 	require.Regexp(t, "older release|is not known", err, "c3 and n3 are")
@@ -91,9 +103,8 @@ func testUpgrade(t *testing.T, commit string) {
 	u.underLoad(t, 0, false, "c3", "n3", "c1", "n1")
 	u.underLoad(t, 1, false, "g1")
 
-	var before api.Cluster
-	require.NoError(t, u.rest[0].JSON(t.Context(), api.ClusterPath, nil, &before))
-	if before.Level.Level < ring.AnyKeysLevel { // a later release begins above it
+	require.NoError(t, u.rest[0].JSON(t.Context(), api.ClusterPath, nil, &before)) // the first release tells no level
+	if before.Level.Level < ring.AnyKeysLevel {                                    // a later release begins above it
 		_, err = u.rest[0].RaiseLevel(t.Context(), ring.AnyKeysLevel-1)
 		require.NoError(t, err)
 		u.awaitTransaction(t, "{t}a", "{t}b")
@@ -117,6 +128,9 @@ func testUpgrade(t *testing.T, commit string) {
 	require.NoError(t, err)
 	require.Equal(t, level.Newest, level.Level)
 	u.awaitTransaction(t, "a", "b")
+	if hasNearReads {
+		u.restart(t, 1, "g1", func() { u.zoneGateways(true) })
+	}
 	u.awaitNearReads(t, 0, func(i int) {
 		key := fmt.Append(nil, "near/", i)
 		_, err := u.rest[0].Put(t.Context(), key, key, rest.PutOptions{})
