@@ -284,7 +284,9 @@ func (in *incoming) run(ctx context.Context) (err error) {
 		}
 		stall.Reset(moveStall)
 		began := time.Now()
-		n.budget.NoteReceiving(began.Sub(asked))
+		if in.header != nil { // the wait for the header is mostly the sender's work
+			n.budget.NoteReceiving(began.Sub(asked))
+		}
 		if last, err = in.take(chunk); err != nil {
 			return err
 		}

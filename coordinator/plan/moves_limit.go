@@ -50,23 +50,35 @@ const (
 	limitNode // its disk or its processor
 )
 
-// findLimit returns the longest wait of any node in the last second or two. A joiner also waits for chunks while its sender pauses, so
-// its link counts only if no node has a wait of its own. The caller must hold mu.
-func (m *Moves) findLimit(now time.Time) (found limit) {
-	var longest float64
+// findLimit returns the longest wait of any node in the last second or two. A joiner also waits for chunks while its senders work or
+// pause. So its link counts only if the nodes' own waits together are short, and explain less than half of that. The caller must hold mu.
+func (m *Moves) findLimit(now time.Time) limit {
+	var own, link limit
+	var longestOwn, longestLink, allOwn float64
+	busy := false
 	for _, id := range slices.Sorted(maps.Keys(m.nodes)) {
 		t := &m.nodes[id].times
-		for kind, waits := range [...]*meter{limitLink: &t.receive, limitRate: &t.rate, limitNode: &t.own} {
-			if waits == nil || waits.lately(now) == 0 {
-				continue
-			}
-			found.kind, found.busy = max(found.kind, limitPlaces), found.busy || t.delays.GetCpuPercent() >= busyPercent
-			wait, own, ownFound := waits.lately(now), limitKind(kind) > limitLink, found.kind > limitLink
-			if wait > limitingMicros && (own && !ownFound || own == ownFound && wait > longest) {
-				found.kind, found.node, longest = limitKind(kind), id, wait
-			}
+		rate, work, receive := t.rate.lately(now), t.own.lately(now), t.receive.lately(now)
+		allOwn, busy = allOwn+rate+work, busy || rate+work+receive > 0 && t.delays.GetCpuPercent() >= busyPercent
+		if rate > longestOwn {
+			own, longestOwn = limit{kind: limitRate, node: id}, rate
+		}
+		if work > longestOwn {
+			own, longestOwn = limit{kind: limitNode, node: id}, work
+		}
+		if receive > longestLink {
+			link, longestLink = limit{kind: limitLink, node: id}, receive
 		}
 	}
+	found := own
+	switch {
+	case longestOwn > limitingMicros || allOwn+longestLink == 0:
+	case longestLink <= limitingMicros:
+		found = limit{kind: limitPlaces}
+	case allOwn < longestLink/2:
+		found = link
+	}
+	found.busy = busy
 	return found
 }
 

@@ -22,6 +22,7 @@ func TestWhatLimitsTheMoves(t *testing.T) {
 		"the disk of n4":                  {spent{work: 20}, spent{work: 950, cpuPercent: 10, syncMillis: 80}, 0},
 		"the processor of n1":             {spent{work: 900, cpuPercent: 99, syncMillis: 80}, spent{receive: 950}, 0},
 		"n1, which is busy with requests": {spent{work: 300, yield: 600, cpuPercent: 99}, spent{work: 50, receive: 1900}, 1},
+		"the processor of n4":             {spent{work: 150}, spent{work: 200, receive: 400}, 0}, // the nodes' work explains the wait for chunks
 		"the number of moves at once":     {spent{work: 20}, spent{work: 20, receive: 50}, 0},
 		"":                                {}, // as from nodes of older releases
 	} {
