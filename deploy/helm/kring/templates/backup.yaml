@@ -81,8 +81,12 @@ containers:
       {{- end }}
     resources:
       {{- toYaml $backup.resources | nindent 6 }}
-{{- if or $backup.authorities $backup.keySecretName .Values.security.enabled }}
+{{- $applies := has "--follow" $command }}
+{{- if or $applies $backup.authorities $backup.keySecretName .Values.security.enabled }}
     volumeMounts:
+      {{- if $applies }}
+      - {name: tmp, mountPath: /tmp} # for a load after a recovery
+      {{- end }}
       {{- if $backup.authorities }}
       - {name: authorities, mountPath: /authorities, readOnly: true}
       {{- end }}
@@ -93,6 +97,9 @@ containers:
       - {name: client, mountPath: /client, readOnly: true}
       {{- end }}
 volumes:
+  {{- if $applies }}
+  - {name: tmp, emptyDir: {}}
+  {{- end }}
   {{- with $backup.authorities }}
   - {name: authorities, configMap: {name: {{ . | quote }}}}
   {{- end }}
