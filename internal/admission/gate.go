@@ -17,8 +17,14 @@ type Gate struct {
 }
 
 // NewGate returns an open gate.
-func NewGate() *Gate {
-	g := &Gate{limit: limit{value: initialLimit, target: leastTarget, round: 1}}
+func NewGate() *Gate { return newGate(leastLimit) }
+
+// NewNodeGate returns an open gate for the reads or the writes that go to one node. The two together always admit what the node
+// does not take for a backlog. A busy node works in batches, so it would serve fewer requests no faster.
+func NewNodeGate() *Gate { return newGate(int(leastBacklog / 2)) }
+
+func newGate(least int) *Gate {
+	g := &Gate{limit: limit{value: max(initialLimit, least), least: least, target: leastTarget, round: 1}}
 	g.init(g)
 	return g
 }

@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 	"testing"
@@ -392,4 +393,20 @@ func BenchmarkOpenGate(b *testing.B) {
 		}
 		ticket.Leave()
 	}
+}
+
+// A write waits for the node's followers. If those get busier, fewer writes in progress would only form a queue at the gate.
+func TestNodeGateFollowsARisingLatency(t *testing.T) {
+	virtual(t, "from 100 to 700 ms", func(t *testing.T) {
+		failed := func(gate *Gate) int {
+			began := time.Now()
+			c := &cluster{gate: gate, capacity: 10_000, declared: true, delay: func(int) time.Duration {
+				return time.Duration(min(100*math.Exp2(time.Since(began).Seconds()), 700)) * time.Millisecond
+			}}
+			got := c.open(Caller{}, 500, 12*time.Second, 2*time.Second)
+			return got.refused + got.unknown
+		}
+		require.Zero(t, failed(NewNodeGate()))
+		require.Positive(t, failed(NewGate()), "the ablation")
+	})
 }

@@ -20,6 +20,7 @@ func baseLatency(samples []time.Duration) time.Duration {
 //     more work in progress, so the target rises.
 type limit struct {
 	value  int
+	least  int // of value
 	target time.Duration
 	queued bool // requests have waited at the last look
 
@@ -44,7 +45,7 @@ func (l *limit) patience() time.Duration {
 }
 
 func (l *limit) begin(now time.Duration, value int) {
-	l.value = min(max(value, leastLimit), mostLimit)
+	l.value = min(max(value, l.least), mostLimit)
 	l.round, l.began, l.served, l.peak, l.samples = l.round+1, now, 0, 0, nil
 }
 
@@ -69,7 +70,7 @@ func (l *limit) advance(now time.Duration, queued bool) {
 // rest keeps room for the present load, and forgets what an earlier load has shown.
 func (l *limit) rest(now time.Duration) {
 	value := max(min(l.value, times(l.peak, mostStep)), times(l.served, mostStep*float64(leastTarget)/float64(now-l.began)))
-	if value <= initialLimit || now-l.began >= times(quietRound, mostStep) {
+	if value <= max(initialLimit, l.least) || now-l.began >= times(quietRound, mostStep) {
 		value, l.target = initialLimit, leastTarget
 	}
 	l.anchor = trial{}
@@ -87,7 +88,7 @@ func (l *limit) next(latency time.Duration) int {
 		return times(l.value, min(max(factor, leastStep), mostStep))
 	case latency > times(anchor.latency, leastStep): // there is no anchor, or the cluster has changed since
 		l.anchor = trial{l.value, latency}
-	case l.value == leastLimit || times(l.value, mostStep) <= anchor.value && times(latency, leastStep) >= anchor.latency:
+	case l.value == l.least || times(l.value, mostStep) <= anchor.value && times(latency, leastStep) >= anchor.latency:
 		l.target, l.anchor = min(times(latency, slowMargin), mostTarget), trial{}
 		return times(anchor.value, min(float64(l.target)/float64(anchor.latency), 1))
 	}

@@ -64,7 +64,7 @@ func newNode(m *ring.Member, l limits, frames *atomic.Uint64, extra []grpc.DialO
 	n := &node{
 		id: m.Node, address: m.Address, limits: l, conn: conn, client: client,
 		small: newBatchStream(m.Node, conn, l.silent, frames), large: newBatchStream(m.Node, conn, l.silent, frames),
-		reads: admission.NewGate(), writes: admission.NewGate(), received: received,
+		reads: admission.NewNodeGate(), writes: admission.NewNodeGate(), received: received,
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n, nil
