@@ -45,7 +45,7 @@ type session struct {
 	batch []*request
 	work  frameWork // used only by the receiving goroutine
 
-	cold bool // its reads wait for the disk (warm.go); used only by the receiving goroutine
+	reads readSpeed // see warm.go; used only by the receiving goroutine
 }
 
 const (
@@ -138,7 +138,7 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 	n.metrics.frameRequests.Observe(float64(len(frame.Requests)))
 	b := &s.work
 	partitions := n.partitionCount()
-	if s.cold {
+	if s.reads != readsFast {
 		s.warm(frame, partitions)
 	}
 	at := n.cfg.Clock()

@@ -14,16 +14,28 @@ import (
 // disk gets one request at a time, and each read waits for all before it. So while its reads are slow, a session first
 // reads a frame's keys concurrently and drops the results. The real reads then find them in the caches.
 const (
-	slowRead     = replica.Time(100 * time.Microsecond) // longer than a read from memory, and shorter than one from most disks
-	minWarmReads = 4
-	maxWarmers   = 32       // for each node
-	maxWarmBytes = 64 << 10 // of a value; the disk reads a larger one in parallel parts anyway
+	slowRead              = replica.Time(100 * time.Microsecond) // longer than a read from memory, and shorter than one from most disks
+	minWarmReads          = 4
+	timedReads, leastSlow = 8, 3     // the reads are cold if so many of the timed ones are slow
+	maxWarmers            = 32       // for each node
+	maxWarmBytes          = 64 << 10 // of a value; the disk reads a larger one in parallel parts anyway
 )
 
-// noteReads decides after a frame's reads whether the next frame needs warming.
+// readSpeed is what a session knows about its recent reads. A frame is also slow if the node lacks CPU time, and warming would then
+// add to that. A wait for a processor delays one read among many, and a disk delays many. So after a slow frame, the session first times
+// a few reads one by one.
+type readSpeed uint8
+
+const (
+	readsFast readSpeed = iota
+	readsDoubtful
+	readsCold
+)
+
+// noteReads decides after a frame's reads whether the next frame may need warming.
 func (s *session) noteReads(reads int, since replica.Time) {
-	if !s.cold && reads >= minWarmReads {
-		s.cold = s.node.cfg.Clock()-since > replica.Time(reads)*slowRead
+	if s.reads == readsFast && reads >= minWarmReads && s.node.cfg.Clock()-since > replica.Time(reads)*slowRead {
+		s.reads = readsDoubtful
 	}
 }
 
@@ -38,7 +50,10 @@ func (s *session) warm(frame *kringv1.BatchRequest, partitions uint32) {
 	if len(reads) < minWarmReads {
 		return
 	}
-	n := s.node
+	n, concurrent, needed := s.node, min(len(reads)-1, maxWarmers/2), (len(reads)+7)/8
+	if s.reads == readsDoubtful {
+		reads, concurrent, needed = reads[:min(len(reads), timedReads)], 0, leastSlow
+	}
 	var next, slow atomic.Int64
 	work := func() {
 		for i := next.Add(1); i <= int64(len(reads)); i = next.Add(1) {
@@ -50,7 +65,7 @@ func (s *session) warm(frame *kringv1.BatchRequest, partitions uint32) {
 		}
 	}
 	var helpers sync.WaitGroup
-	for range min(len(reads)-1, maxWarmers/2) {
+	for range concurrent {
 		if n.warmers.Add(1) > maxWarmers {
 			n.warmers.Add(-1)
 			break
@@ -62,7 +77,10 @@ func (s *session) warm(frame *kringv1.BatchRequest, partitions uint32) {
 	}
 	work()
 	helpers.Wait()
-	s.cold = slow.Load()*8 >= int64(len(reads))
+	s.reads = readsFast
+	if slow.Load() >= int64(needed) {
+		s.reads = readsCold
+	}
 }
 
 // warmKey ignores errors, because the real read meets and reports them.

@@ -17,12 +17,16 @@ import (
 // distantStore takes a fixed time for each Head, on the clock of a synctest bubble. A value is as long as its key says.
 type distantStore struct {
 	store.Store
-	latency time.Duration
-	gets    atomic.Int64
+	latency   time.Duration
+	preempted time.Duration // delays the next Head once
+	gets      atomic.Int64
 }
 
 func (s *distantStore) Head(_ ring.PartitionID, key []byte) (store.Value, int, bool, error) {
-	<-time.After(s.latency)
+	<-time.After(s.latency + s.preempted)
+	if s.preempted > 0 {
+		s.preempted = 0
+	}
 	return store.Value{}, map[string]int{"small": 4096, "large": maxWarmBytes + 1}[string(key)], true, nil
 }
 
@@ -44,18 +48,28 @@ func TestSlowReadsAreWarmedConcurrently(t *testing.T) {
 		}
 
 		s.noteReads(12, -12*slowRead)
-		require.False(t, s.cold, "the reads were fast")
+		require.Equal(t, readsFast, s.reads, "the reads were fast")
 		s.noteReads(12, -13*slowRead)
-		require.True(t, s.cold)
+		disk.latency, disk.preempted = time.Microsecond, 20*time.Millisecond
+		s.warm(frame, 1)
+		require.Equal(t, readsFast, s.reads, "one read has waited for a processor")
+		require.Less(t, disk.gets.Load(), int64(timedReads), "a busy node repeats only a few reads")
 
+		s.noteReads(12, -13*slowRead)
+		disk.latency = time.Millisecond
+		s.warm(frame, 1)
+		require.Equal(t, readsCold, s.reads)
+
+		began = time.Now()
+		disk.gets.Store(0)
 		s.warm(frame, 1)
 		require.Equal(t, disk.latency, time.Since(began), "twelve reads take the time of one")
 		require.EqualValues(t, 10, disk.gets.Load(), "only small values that are wanted, in partitions that exist")
-		require.True(t, s.cold)
+		require.Equal(t, readsCold, s.reads)
 		require.Zero(t, s.node.warmers.Load())
 
 		disk.latency = time.Microsecond
 		s.warm(frame, 1)
-		require.False(t, s.cold)
+		require.Equal(t, readsFast, s.reads)
 	})
 }
