@@ -290,7 +290,7 @@ func (in *incoming) run(ctx context.Context) (err error) {
 		if last, err = in.take(chunk); err != nil {
 			return err
 		}
-		n.budget.Yield(ctx, in.Partition, time.Since(began))
+		n.budget.Yield(ctx, in.Partition, chunk.SizeVT(), time.Since(began))
 	}
 	return nil
 }

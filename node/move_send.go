@@ -124,6 +124,8 @@ func (o *outgoing) run() (err error) {
 		return err
 	}
 	sum, chunk := newItemSum(), new(kringv1.SnapshotChunk)
+	pace := n.budget.Begin(o.id)
+	defer pace.End()
 	var items []store.Item
 	for {
 		began := time.Now()
@@ -144,7 +146,7 @@ func (o *outgoing) run() (err error) {
 		if err := o.send(chunk); err != nil || chunk.Last {
 			return err
 		}
-		n.budget.Yield(o.stream.Context(), o.id, worked)
+		pace.Yield(o.stream.Context(), chunk.SizeVT(), worked)
 		chunk = &kringv1.SnapshotChunk{Items: chunk.Items}
 	}
 }

@@ -30,6 +30,9 @@ func (n *Node) createSideJobs() {
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
 	n.surveyor = newSurveyor(n)
+	if disk, ok := n.cfg.Store.(interface{ YieldToMoves(moving func() bool) }); ok {
+		disk.YieldToMoves(n.budget.InUse)
+	}
 	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.surveyor.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
@@ -80,7 +83,7 @@ func (n *Node) chargePaced(bytes int) {
 func newSurveyor(n *Node) *survey.Surveyor {
 	measurer, _ := n.cfg.Store.(store.Measurer)
 	return survey.New(survey.Config{
-		Store: measurer, Log: n.log, Answered: func() { wake(n.beat) },
+		Store: measurer, Log: n.log, Moving: n.budget.InUse, Answered: func() { wake(n.beat) },
 		Primaries: func() (ids []ring.PartitionID) {
 			t, self := n.table.Load(), n.self()
 			for i := 0; t != nil && i < len(t.Partitions); i++ {

@@ -153,10 +153,10 @@ func (c *capacity) sorted() []*transfer {
 }
 
 // budget returns the bytes and the seconds that a node may spend on a partition's move in a second.
-func (c *capacity) budget(sender, node ring.NodeID, id ring.PartitionID) (bytes, seconds float64) {
+func (c *capacity) budget(node ring.NodeID, id ring.PartitionID) (bytes, seconds float64) {
 	l := c.node(node).limits
 	rate, permille := l.GetBytesPerSecond(), l.GetTimePermille()
-	if slices.Contains(c.node(sender).limits.GetRepairs(), uint32(id)) {
+	if slices.Contains(l.GetRepairs(), uint32(id)) {
 		rate, permille = l.GetRepairBytesPerSecond(), l.GetRepairTimePermille()
 	}
 	return float64(rate), float64(cmp.Or(permille, 1000)) / 1000
@@ -175,8 +175,8 @@ func (c *capacity) send(running []*transfer) (linkQueues map[ring.NodeID]float64
 	waits := make([]*uint64, len(running)) // the counter of what each transfer waits for
 	for i, x := range running {
 		from, to := senderOf(x), x.replica.Node
-		bytes, senderTime := c.budget(from, from, x.partition)
-		_, joinerTime := c.budget(from, to, x.partition)
+		bytes, senderTime := c.budget(from, x.partition)
+		_, joinerTime := c.budget(to, x.partition)
 		byRate := bytes * c.copyBytes / (c.copyBytes + movecost.Copy) / sends[from]
 		bySender, byJoiner := senderTime/perByte/(sends[from]+receives[from]), joinerTime/perByte/(sends[to]+receives[to])
 		speeds[i] = min(byRate, bySender, byJoiner)

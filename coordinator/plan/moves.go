@@ -36,7 +36,7 @@ type Moves struct {
 	version        uint64    // version of the partition map at the last look
 	recent         clientWait
 	settings       *kringv1.Rebalance
-	rereplications map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by the node of their primary; sorted
+	rereplications map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by sender and joiner; sorted
 	need           need                     // of the moves at the last look
 	limit          limit                    // of the moves when the throttle last looked
 	pace           Pace
@@ -166,7 +166,7 @@ func (m *Moves) highest(needs map[ring.PartitionID]need, now time.Time) (highest
 }
 
 // rereplicationsOf returns the partitions that have a joiner and fewer live in-sync copies than planned. They are grouped by
-// the node of their primary, which sends the data to joiners.
+// the nodes that work on them: the primary and the joiners.
 func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]uint32, needs map[ring.PartitionID]need) {
 	rereplications, needs = map[ring.NodeID][]uint32{}, map[ring.PartitionID]need{}
 	for i := range t.Partitions {
@@ -181,7 +181,9 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 			}
 		}
 		if living < int(t.Settings.Replicas) {
-			rereplications[p.Primary.Node] = append(rereplications[p.Primary.Node], uint32(p.ID))
+			for _, r := range append([]ring.Replica{p.Primary}, p.Joining...) {
+				rereplications[r.Node] = append(rereplications[r.Node], uint32(p.ID))
+			}
 			needs[p.ID] = needRereplication
 		}
 		if living < int(t.Settings.MinInSync) {
@@ -192,7 +194,7 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 }
 
 // While clients send requests, moves get timePermille of a node's time, and re-replications twice that. With half of the time, a join
-// doubles the p99.
+// doubles the p99. Once the moves have relieved busy nodes, they may use what they have gained.
 const timePermille = 333
 
 // olderNodesApartMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
@@ -223,6 +225,9 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
 		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
 		limits.TimePermille, limits.RepairTimePermille, limits.FetchesApartMicros = timePermille, 2*timePermille, olderNodesApartMicros
+		if m.throttle.relieved {
+			limits.TimePermille, limits.RepairTimePermille = 1000, 1000
+		}
 	}
 	return limits
 }

@@ -42,6 +42,7 @@ const (
 type throttle struct {
 	share      float64         // from throttleFloor to 1
 	creeping   bool            // it was too high during the present moves
+	relieved   bool            // at the last step, nodes were busy, but the p99 was below the usual one
 	watching   bool            // at the last look, the throttle was on and there were clients
 	throttling bool            // and there were moves
 	stepped    time.Time       // when the share was last judged
@@ -83,6 +84,7 @@ func (g *throttle) look(l throttleLook) {
 	g.watching = !l.settings.GetOff() && l.recent.perSecond >= least
 	if !g.watching || !g.throttling || !l.moving {
 		g.throttling, g.stepped, g.threshold, g.share, g.creeping = g.watching && l.moving, l.now, 0, throttleBegin, false
+		g.relieved = false
 		if !g.watching {
 			g.share = 1
 		}
@@ -92,7 +94,7 @@ func (g *throttle) look(l throttleLook) {
 	if g.threshold == 0 || l.now.Sub(g.stepped) < throttleEvery || l.fresh.requests == 0 {
 		return
 	}
-	g.stepped = l.now
+	g.stepped, g.relieved = l.now, l.busy && l.fresh.p99 < min(g.usual(), g.threshold, throttleDanger)
 	slow, floored := l.fresh.slow(), l.busy && l.fresh.p99 < throttleDanger && l.settings.GetP99Micros() == 0
 	switch {
 	case floored && (slow || g.share < throttleBusyFloor):
@@ -127,13 +129,21 @@ func (g *throttle) learn(l throttleLook) {
 	g.calm = g.calm[max(len(g.calm)-throttleCalms, 0):]
 }
 
-// allowed returns the p99 above which moves slow down; 0: unknown yet. The usual p99 is the median of the recorded ones, because a
+// usual returns the p99 without moves; 0: unknown yet. It is the median of the recorded ones, because a
 // failure often comes just before a re-replication. If the last three are higher, the load has risen, and the lowest of them counts.
+func (g *throttle) usual() time.Duration {
+	n := len(g.calm)
+	if n == 0 {
+		return 0
+	}
+	return max(slices.Sorted(slices.Values(g.calm))[n/2], slices.Min(g.calm[max(n-3, 0):]))
+}
+
+// allowed returns the p99 above which moves slow down; 0: unknown yet.
 func (g *throttle) allowed(l throttleLook) time.Duration {
 	threshold := time.Duration(l.settings.GetP99Micros()) * time.Microsecond
-	if n := len(g.calm); threshold == 0 && n > 0 {
-		usual := max(slices.Sorted(slices.Values(g.calm))[n/2], slices.Min(g.calm[max(n-3, 0):]))
-		threshold = max(throttleTolerance*usual, throttleLeast)
+	if threshold == 0 && len(g.calm) > 0 {
+		threshold = max(throttleTolerance*g.usual(), throttleLeast)
 	}
 	if l.need > needMove {
 		threshold *= rereplicationTolerance

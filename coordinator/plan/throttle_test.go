@@ -251,3 +251,28 @@ func TestThrottleReturnsAfterAFalseAlarm(t *testing.T) {
 	require.Less(t, slices.Min(shares), 0.6, "the alarm was heard")
 	require.Greater(t, shares[len(shares)-1], 0.9)
 }
+
+func TestMovesUseTheirRelief(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		usual, p99, guard time.Duration
+		idle              bool
+		permille          uint32
+	}{
+		"below the usual p99":       {usual: 200 * ms, p99: 150 * ms, permille: 1000},
+		"above it":                  {usual: 200 * ms, p99: 250 * ms, permille: timePermille},
+		"requests may soon fail":    {usual: 900 * ms, p99: 600 * ms, permille: timePermille},
+		"above an operator's limit": {usual: 200 * ms, p99: 150 * ms, guard: 100 * ms, permille: timePermille},
+		"no node is busy":           {usual: 200 * ms, p99: 150 * ms, idle: true, permille: timePermille},
+	} {
+		m, clients := NewMoves(), clientWait{requests: 100, perSecond: 100, p99: c.p99}
+		m.settings, m.throttle.calm = &kringv1.Rebalance{}, []time.Duration{c.usual}
+		for second := range int64(2) {
+			m.throttle.look(throttleLook{
+				now: time.Unix(second, 0), settings: &kringv1.Guard{P99Micros: uint64(c.guard.Microseconds())}, moving: true, busy: !c.idle,
+				recent: clients, fresh: clients,
+			})
+		}
+		require.Equal(t, c.permille, m.Limits("n1").GetTimePermille(), name)
+	}
+}

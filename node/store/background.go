@@ -23,6 +23,9 @@ const (
 	// urgentSublevels is how many runs of flushed data may wait for a compaction before flushes and compactions stop
 	// pausing. At 12 runs, Pebble blocks writes.
 	urgentSublevels = 6
+	// On a busy node, a compaction would take the time that moves need, and it rewrites data that may be about to leave. So with
+	// fewer runs than yieldSublevels, it pauses for yieldFor while the node moves copies.
+	yieldSublevels, yieldFor = urgentSublevels - 1, 250 * time.Millisecond
 	// With so many runs, a compaction without room stops the store. It would otherwise hang soon.
 	lastSublevels = 11
 	// categoryCompaction is Pebble's name for the writes of compactions.
@@ -31,13 +34,34 @@ const (
 	askRoomEvery = 64 << 10
 )
 
-// backgroundFS is Pebble's file system. Writers of its tables pause, unless urgent is set.
+// background decides how long flushes and compactions pause.
+type background struct {
+	urgent    atomic.Bool                 // they must not pause
+	sublevels atomic.Int32                // of Pebble's level 0, see judgeUrgency
+	moving    atomic.Pointer[func() bool] // see YieldToMoves
+}
+
+// YieldToMoves makes compactions that can wait nearly stop while moving returns true.
+func (d *disk) YieldToMoves(moving func() bool) { d.background.moving.Store(&moving) }
+
+// pause pauses after a turn of work. mayYield is false for flushes, and for compactions that must free space.
+func (b *background) pause(worked time.Duration, mayYield bool) {
+	switch moving := b.moving.Load(); {
+	case b.urgent.Load():
+	case mayYield && b.sublevels.Load() < yieldSublevels && moving != nil && (*moving)():
+		time.Sleep(yieldFor)
+	default: // the pause is limited: between files, and while it waited for the disk, the writer did not compute
+		time.Sleep(min(worked, 2*workAtOnce))
+	}
+}
+
+// backgroundFS is Pebble's file system. Writers of its tables pause.
 type backgroundFS struct {
 	vfs.FS
-	manifest *manifest
-	urgent   *atomic.Bool
-	space    *space      // nil: there are no compactions
-	fatal    func(error) // does not return
+	manifest   *manifest
+	background *background
+	space      *space      // nil: there are no compactions
+	fatal      func(error) // does not return
 }
 
 // Unwrap returns the underlying file system. Pebble looks for it.
@@ -52,7 +76,7 @@ func (f backgroundFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 		// Pebble writes its other files while it holds a lock that requests wait for.
 		return file, err
 	}
-	table := &backgroundFile{File: file, urgent: f.urgent, resumed: time.Now()}
+	table := &backgroundFile{File: file, background: f.background, resumed: time.Now()}
 	if category == categoryCompaction && f.space != nil {
 		table.space, table.leave = f.space, f.space.margin()
 	}
@@ -103,8 +127,8 @@ func (d backgroundDir) Sync() error {
 // backgroundFile is a table. Pebble writes each table in one goroutine.
 type backgroundFile struct {
 	vfs.File
-	urgent  *atomic.Bool
-	resumed time.Time // end of the last pause
+	background *background
+	resumed    time.Time // end of the last pause
 
 	space   *space // nil: the table is not that of a compaction
 	leave   uint64 // free bytes that the compaction must not take
@@ -121,10 +145,7 @@ func (f *backgroundFile) Write(b []byte) (int, error) {
 	if worked < workAtOnce {
 		return n, err
 	}
-	if !f.urgent.Load() {
-		// The pause is limited: between files, and while it waited for the disk, the writer did not compute.
-		time.Sleep(min(worked, 2*workAtOnce))
-	}
+	f.background.pause(worked, f.space != nil && !f.space.low())
 	f.resumed = time.Now()
 	return n, err
 }
@@ -150,8 +171,8 @@ func (f *backgroundFile) writeIfRoom(b []byte) (int, error) {
 	return n, err
 }
 
-// judgeUrgency decides after each flush whether flushes and compactions may pause.
+// judgeUrgency decides whether flushes and compactions may pause. It runs after each flush, and for each snapshot.
 func (d *disk) judgeUrgency() {
-	d.sublevels.Store(d.db.Metrics().Levels[0].Sublevels)
-	d.urgent.Store(d.sublevels.Load() >= urgentSublevels)
+	d.background.sublevels.Store(d.db.Metrics().Levels[0].Sublevels)
+	d.background.urgent.Store(d.background.sublevels.Load() >= urgentSublevels)
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -32,22 +31,35 @@ func (f slowFile) Write(b []byte) (int, error) {
 	return f.File.Write(b)
 }
 
-// TestTablesAreWrittenWithPauses checks that the writer of a table pauses for as long as it worked, unless urgent is
-// set. Writers of other files never pause.
+// The writer of a table pauses for as long as it worked, unless that is urgent. A compaction that can wait makes way for moves.
+// Writers of other files never pause.
 func TestTablesAreWrittenWithPauses(t *testing.T) {
-	const writes, takes = 100, 400 * time.Microsecond
-	for _, c := range []struct {
-		name          string
-		urgent, pause bool
+	const writes, table = 100, "000007.sst"
+	for name, c := range map[string]struct {
+		file                        string
+		flush, urgent, moving, full bool
+		sublevels                   int32
+		pause                       time.Duration
 	}{
-		{name: "000007.sst", pause: true},
-		{name: "000007.sst", urgent: true},
-		{name: "MANIFEST-000001"},
+		"a compaction":        {file: table, pause: workAtOnce},
+		"an urgent one":       {file: table, urgent: true, moving: true},
+		"one beside moves":    {file: table, moving: true, pause: yieldFor},
+		"with many runs":      {file: table, moving: true, sublevels: yieldSublevels, pause: workAtOnce},
+		"on a full disk":      {file: table, moving: true, full: true, pause: workAtOnce},
+		"a flush beside them": {file: table, moving: true, flush: true, pause: workAtOnce},
+		"another file":        {file: "MANIFEST-000001", moving: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			urgent := new(atomic.Bool)
-			urgent.Store(c.urgent)
-			file, err := backgroundFS{FS: slowFS{vfs.NewMem(), takes}, manifest: new(manifest), urgent: urgent}.Create(c.name, "pebble-compaction")
+			d, category := new(disk), categoryCompaction
+			d.space.fs = slowFS{vfs.NewMem(), workAtOnce}
+			d.space.full.Store(c.full)
+			d.background.urgent.Store(c.urgent)
+			d.background.sublevels.Store(c.sublevels)
+			d.YieldToMoves(func() bool { return c.moving })
+			if c.flush {
+				category = "pebble-memtable-flush"
+			}
+			file, err := backgroundFS{FS: d.space.fs, manifest: new(manifest), background: &d.background, space: &d.space}.Create(c.file, category)
 			require.NoError(t, err)
 			begun := time.Now()
 			for range writes {
@@ -55,13 +67,8 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, 5, n)
 			}
-			took := time.Since(begun)
+			require.Equal(t, writes*(workAtOnce+c.pause), time.Since(begun), name)
 			require.NoError(t, file.Close())
-			if c.pause {
-				require.InDelta(t, 2*writes*takes, took, float64(2*workAtOnce))
-			} else {
-				require.Equal(t, writes*takes, took)
-			}
 		})
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -23,9 +22,9 @@ const filterBitsPerKey = 10
 const dataFormat = pebble.FormatValueSeparation
 
 // openData opens Pebble without a WAL. After a crash, Pebble has the state of its last flush, and the log has the rest.
-// fail is called, perhaps more than once, when Pebble finds damage or fails. For urgent, see backgroundFS. space
+// fail is called, perhaps more than once, when Pebble finds damage or fails. space
 // is nil for data that is only read. The returned options include Pebble's defaults.
-func openData(m *manifest, o Options, urgent *atomic.Bool, space *space, fail func(error)) (*pebble.DB, *pebble.Options, error) {
+func openData(m *manifest, o Options, background *background, space *space, fail func(error)) (*pebble.DB, *pebble.Options, error) {
 	compact := space != nil
 	if err := removeOptions(o.FS, m.dir); err != nil {
 		return nil, nil, err
@@ -44,7 +43,7 @@ func openData(m *manifest, o Options, urgent *atomic.Bool, space *space, fail fu
 	}
 	logger := pebbleLogger{log: o.Logger, fail: fail}
 	options := &pebble.Options{
-		FS:         &backgroundFS{FS: o.FS, manifest: m, urgent: urgent, space: space, fatal: func(err error) { logger.Fatalf("%v", err) }},
+		FS:         &backgroundFS{FS: o.FS, manifest: m, background: background, space: space, fatal: func(err error) { logger.Fatalf("%v", err) }},
 		Cache:      cache,
 		DisableWAL: true,
 		// The default is the oldest format, which has weaker checks.

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -14,9 +13,8 @@ import (
 // TestLowestLevelHasNoFilter checks that the lowest level, which holds nearly all data, has no filters. They would cost
 // space and time there, and no read uses them.
 func TestLowestLevelHasNoFilter(t *testing.T) {
-	var urgent atomic.Bool
 	o := Options{FS: vfs.NewMem()}.withDefaults()
-	db, options, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, &space{fs: o.FS}, func(err error) { t.Error(err) })
+	db, options, err := openData(&manifest{fs: o.FS, dir: "data"}, o, new(background), &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
 	for level, o := range options.Levels {
@@ -27,9 +25,8 @@ func TestLowestLevelHasNoFilter(t *testing.T) {
 // TestFormatIsThatOfTheReleases checks that the library does not change the format on its own: members of older releases
 // must open the data.
 func TestFormatIsThatOfTheReleases(t *testing.T) {
-	var urgent atomic.Bool
 	o := Options{FS: vfs.NewMem()}.withDefaults()
-	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, &space{fs: o.FS}, func(err error) { t.Error(err) })
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, new(background), &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	require.Equal(t, "024", db.FormatMajorVersion().String())
 	require.NoError(t, db.Close())
@@ -44,9 +41,8 @@ func (sizelessFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // TestUnknownSpaceIsNoFailure checks that flushes and compactions continue although the free space is unknown.
 func TestUnknownSpaceIsNoFailure(t *testing.T) {
-	var urgent atomic.Bool
 	o := Options{FS: sizelessFS{vfs.NewMem()}}.withDefaults()
-	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &urgent, &space{fs: o.FS}, func(err error) { t.Error(err) })
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, new(background), &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	for round := range 3 {
 		for i := range 100 {

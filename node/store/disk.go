@@ -56,9 +56,8 @@ type disk struct {
 	closing  atomic.Bool
 	// releasing is set once the log closes. Errors of Pebble then no longer stop the store.
 	releasing  atomic.Bool
-	separating atomic.Bool  // the cluster level allows value files
-	urgent     atomic.Bool  // Pebble's flushes and compactions must not pause (background.go)
-	sublevels  atomic.Int32 // of Pebble's level 0, after the last flush
+	separating atomic.Bool // the cluster level allows value files
+	background background
 	// open is held shared by calls that use the files, and exclusively by Close.
 	open sync.RWMutex
 
@@ -158,7 +157,7 @@ func newDisk(dir string, options Options) *disk {
 	}
 	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
 	d.scratch.New = func() any { return new([]byte) }
-	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
+	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1), moved: make(chan struct{}, 1)}
 	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)
 	d.space.onLow = func() { notify(d.flusher.full) } // another program may have filled the disk of an idle store
 	d.collector = collector{
@@ -258,7 +257,7 @@ func (d *disk) openPebble(isNew bool) (err error) {
 	if err := d.damage.load(d.options.FS, d.dataDir()); err != nil {
 		d.options.Logger.Warn("the list of damaged files is lost; the next check finds them again", "error", err)
 	}
-	d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.urgent, &d.space, d.failData)
+	d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.background, &d.space, d.failData)
 	return err
 }
 
@@ -361,7 +360,7 @@ func (d *disk) onFail(err error) {
 
 // failData stops the store because of an error in Pebble, unless it is damage to one table, or a compaction that can wait for room.
 func (d *disk) failData(err error) {
-	if errors.Is(err, errCramped) && d.sublevels.Load() < lastSublevels {
+	if errors.Is(err, errCramped) && d.background.sublevels.Load() < lastSublevels {
 		if !d.space.noteCramped() {
 			d.options.Logger.Warn("deleted keys keep their space, because the disk has no room for a compaction: delete more keys, or free some space",
 				"free_bytes", d.space.free.Load())
@@ -403,7 +402,7 @@ func (d *disk) Close() (err error) {
 			}
 		}()
 	}
-	d.urgent.Store(true)
+	d.background.urgent.Store(true)
 	d.pruner.close()
 	d.collector.close()
 	d.reclaimer.close()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -13,8 +14,11 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// diskSnapshot reads a Pebble snapshot in chunks. Between two chunks it holds no iterator, because that would keep
-// memtables in memory.
+// iteratorFor is how long a snapshot uses one iterator, which keeps memtables in memory. With a new one for each chunk, a fifth of
+// the time would go into seeks.
+const iteratorFor = time.Second
+
+// diskSnapshot reads a Pebble snapshot in chunks.
 type diskSnapshot struct {
 	disk       *disk
 	partition  ring.PartitionID
@@ -30,6 +34,10 @@ type diskSnapshot struct {
 	db    *view
 	space int    // index in itemSpaces of the key space being read
 	from  []byte // key to continue at; nil: begin the key space
+
+	iter    *pebble.Iterator // at from; nil: none
+	expiry  *time.Timer      // closes iter
+	expired error            // of that
 }
 
 var _ Snapshot = (*diskSnapshot)(nil)
@@ -64,6 +72,7 @@ func (d *disk) beginSnapshot(id ring.PartitionID) (*diskSnapshot, error) {
 			s.pin = p.run.at(s.seq + 1).Address()
 		}
 	}
+	notify(d.flusher.moved)
 	d.snapshotCount++
 	s.number = d.snapshotCount
 	d.snapshots[s] = struct{}{}
@@ -90,7 +99,10 @@ func (s *diskSnapshot) Next(dst []Item, maxBytes int) ([]Item, error) {
 		var done bool
 		var err error
 		dst, done, err = s.readSpace(dst, maxBytes)
-		if err = s.db.check(err); err != nil {
+		if done || err != nil {
+			err = firstError(err, s.closeIterator())
+		}
+		if err = s.db.check(firstError(err, s.expired)); err != nil {
 			return dst[:before], s.disk.distrust(fmt.Errorf("partition %d: %w", s.partition, err))
 		}
 		if done {
@@ -102,40 +114,63 @@ func (s *diskSnapshot) Next(dst []Item, maxBytes int) ([]Item, error) {
 
 // readSpace continues in the current key space. done reports that it has reached the end.
 func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool, err error) {
-	prefix := appendPrefix(nil, itemSpaces[s.space], s.partition, s.generation)
-	iter, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	iter, err := s.iterator()
 	if err != nil {
-		return dst, false, diskio.DataError(err)
+		return dst, false, err
 	}
-	var valid bool
-	if s.from == nil {
-		valid = iter.First()
-	} else {
-		valid = iter.SeekGE(s.from)
-	}
-	for first := true; valid; valid = iter.Next() {
+	for first := true; iter.Valid(); iter.Next() {
 		value, err := iter.ValueAndErr()
 		if err != nil {
-			return dst, false, firstError(diskio.DataError(err), iter.Close())
+			return dst, false, diskio.DataError(err)
 		}
 		var f found
 		if isSeparated(value) {
 			if err := f.decode(iter.Key(), value); err != nil {
-				return dst, false, firstError(err, iter.Close())
+				return dst, false, err
 			}
 		}
 		maxBytes -= len(iter.Key()) + len(value) + f.length
 		if maxBytes < 0 && !first {
 			s.from = bytes.Clone(iter.Key())
-			return dst, false, diskio.DataError(iter.Close())
+			return dst, false, nil
 		}
 		item, err := s.disk.toItem(iter.Key(), value, f.at)
 		if err != nil {
-			return dst, false, firstError(err, iter.Close())
+			return dst, false, err
 		}
 		dst, first = append(dst, item), false
 	}
-	return dst, true, firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
+	return dst, true, diskio.DataError(iter.Error())
+}
+
+// iterator returns an iterator at the next item. mu must be held.
+func (s *diskSnapshot) iterator() (*pebble.Iterator, error) {
+	if s.iter != nil {
+		return s.iter, nil
+	}
+	prefix := appendPrefix(nil, itemSpaces[s.space], s.partition, s.generation)
+	iter, err := s.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
+	if err != nil {
+		return nil, diskio.DataError(err)
+	}
+	iter.SeekGE(s.from) // a key below the bounds means the first one
+	s.iter, s.expiry = iter, time.AfterFunc(iteratorFor, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.expired = firstError(s.expired, s.closeIterator())
+	})
+	return iter, nil
+}
+
+// closeIterator closes the iterator, if there is one. mu must be held.
+func (s *diskSnapshot) closeIterator() error {
+	iter := s.iter
+	if iter == nil {
+		return nil
+	}
+	s.iter = nil
+	s.expiry.Stop()
+	return diskio.DataError(iter.Close())
 }
 
 func (s *diskSnapshot) Close() error {
@@ -150,7 +185,7 @@ func (s *diskSnapshot) release() error {
 	if s.db == nil {
 		return nil
 	}
-	err := diskio.DataError(s.db.Close())
+	err := firstError(s.closeIterator(), diskio.DataError(s.db.Close()))
 	s.db = nil
 	s.disk.mu.Lock()
 	delete(s.disk.snapshots, s)

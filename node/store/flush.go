@@ -35,6 +35,7 @@ type flusher struct {
 	flushing sync.Mutex    // one flush at a time
 	worker                 // due: something changed since the last flush, or the disk is full
 	full     chan struct{} // capacity 1: enough was applied for a flush, or the disk has become low
+	moved    chan struct{} // capacity 1: a snapshot was begun or ingested
 }
 
 // flushEveryFull is the longest wait for a flush while the disk is full. It also applies if space is short and there
@@ -77,6 +78,9 @@ func (d *disk) flushLoop(ctx context.Context) error {
 				due = at
 				timer.Reset(time.Until(due))
 			}
+			continue
+		case <-d.flusher.moved:
+			d.judgeUrgency()
 			continue
 		case <-d.flusher.full:
 		case <-timer.C:

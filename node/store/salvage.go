@@ -186,7 +186,7 @@ func openDamaged(dir string, options Options) (_ *disk, damage error, err error)
 			d.failData(err)
 		}
 	}
-	if d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.urgent, nil, ignore); err != nil {
+	if d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.background, nil, ignore); err != nil {
 		return nil, nil, err
 	}
 	damage, err = d.replayDamaged()

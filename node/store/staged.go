@@ -251,8 +251,8 @@ func (d *disk) flushStaged(urgent bool) error {
 			return err
 		}
 		if worked := time.Since(resumed); worked >= workAtOnce {
-			if !urgent && !d.urgent.Load() {
-				time.Sleep(min(worked, 2*workAtOnce))
+			if !urgent {
+				d.background.pause(worked, false)
 			}
 			resumed = time.Now()
 		}

@@ -32,6 +32,9 @@ func BlockReads(s Store) int64 {
 	return m.BlockCache.Hits + m.BlockCache.Misses
 }
 
+// TableIterators returns how many iterators over tables are open.
+func TableIterators(s Store) int64 { return s.(*disk).db.Metrics().TableIters }
+
 // KeepTombstones takes a Pebble snapshot, so that no compaction removes later tombstones.
 func KeepTombstones(s Store) (release func() error) { return s.(*disk).db.NewSnapshot().Close }
 

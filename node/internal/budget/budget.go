@@ -12,7 +12,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -31,6 +30,11 @@ const (
 	bytesSavedFor, timeSavedFor = 100 * time.Millisecond, 20 * time.Millisecond
 	// longestPause keeps a stalled disk from stopping moves for long afterwards.
 	longestPause = time.Second
+	// longestWork is the most that counts for each busyChunkBytes. A slower chunk has mostly waited for requests. If all that
+	// counted, the most overloaded nodes would get their relief last.
+	longestWork = 30 * time.Millisecond
+	// inUseFor bridges the decisions between two moves.
+	inUseFor = 3 * time.Second
 )
 
 // Budget is safe for concurrent use. Re-replications have buckets of their own, so that they never wait for other moves.
@@ -40,6 +44,8 @@ type Budget struct {
 	changed chan struct{}           // closed and replaced when the limits change
 	moves   buckets
 	repairs buckets
+	sending []*Snapshot // oldest first
+	used    time.Time   // until when the last chunk of a snapshot pauses
 
 	waited, paused, worked, received atomic.Int64 // see Times
 }
@@ -55,13 +61,16 @@ type bucket struct {
 }
 
 // debt returns how long b stays overdrawn.
-func (b *bucket) debt(now time.Time) time.Duration {
+func (b *bucket) debt(now time.Time) time.Duration { return b.until(now, 0) }
+
+// until returns how long it takes until b has saved its rate for so long.
+func (b *bucket) until(now time.Time, saved time.Duration) time.Duration {
 	b.owed, b.at = max(b.owed-b.rate*now.Sub(b.at).Seconds(), -b.rate*b.savedFor.Seconds()), now
 	if b.rate == 0 {
 		b.owed = 0
 		return 0
 	}
-	return time.Duration(max(b.owed, 0) / b.rate * float64(time.Second))
+	return max(time.Duration(b.owed/b.rate*float64(time.Second))+saved, 0)
 }
 
 func (b *bucket) setRate(rate float64, savedFor time.Duration, now time.Time) {
@@ -167,18 +176,43 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 
 // Yield pauses after the work on one chunk, until that work is within the moves' part of the time. The work includes waits for the
 // disk and for a processor, so the pause grows with the node's load. The pauses of all snapshots add up.
-func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, worked time.Duration) {
+func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, bytes int, worked time.Duration) {
+	b.pause(ctx, b.spend(id, bytes, worked), nil)
+}
+
+// spend takes time from the budget, and returns the pause that is due.
+func (b *Budget) spend(id ring.PartitionID, bytes int, worked time.Duration) time.Duration {
 	b.mu.Lock()
+	defer b.mu.Unlock()
 	now, bucket := time.Now(), &b.of(id).seconds
-	bucket.owed += worked.Seconds()
+	bucket.owed += min(worked, longestWork*time.Duration(max(bytes/busyChunkBytes, 1))).Seconds()
 	pause := min(bucket.debt(now), longestPause)
 	bucket.owed = min(bucket.owed, bucket.rate*pause.Seconds())
-	b.mu.Unlock()
+	b.used = now.Add(pause)
 	b.worked.Add(int64(worked))
-	if pause > 0 {
-		backoff.Pause(ctx, pause)
-		b.paused.Add(int64(time.Since(now)))
+	return pause
+}
+
+// pause waits for d, or until ended is closed.
+func (b *Budget) pause(ctx context.Context, d time.Duration, ended <-chan struct{}) {
+	if d <= 0 {
+		return
 	}
+	began := time.Now()
+	select {
+	case <-ctx.Done():
+	case <-ended:
+	case <-time.After(d):
+	}
+	b.paused.Add(int64(time.Since(began)))
+}
+
+// InUse reports whether moves take their part of the time beside clients. Other background work then makes way, because it would
+// take a further part from the requests.
+func (b *Budget) InUse() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.moves.seconds.rate > 0 && time.Since(b.used) < inUseFor
 }
 
 // NoteReceiving counts the time for which a joiner has waited for a chunk.

@@ -30,6 +30,8 @@ const (
 
 	// After each turn of work, the surveyor pauses pauseFactor times as long. A longer turn has mostly waited for the CPU or the disk.
 	turn, pauseFactor, longestPause = 200 * time.Microsecond, 9, 10 * time.Millisecond
+	// movingPause replaces that pause while the node moves copies beside clients.
+	movingPause = 250 * time.Millisecond
 	// answerAfter is when the surveyor answers with the sizes that it has. The start of an operation waits a little longer.
 	answerAfter = 1500 * time.Millisecond
 
@@ -46,7 +48,8 @@ type Config struct {
 	Primaries  func() []ring.PartitionID  // sorted
 	BusyKeys   func() []*kringv1.HeavyKey // the busiest first
 	LargestKey func(context.Context, ring.PartitionID) ([]byte, error)
-	Answered   func() // called when Report has a new answer
+	Moving     func() bool // reports whether moves need the time that the requests leave
+	Answered   func()      // called when Report has a new answer
 }
 
 // Surveyor measures the partitions of which its node is the primary.
@@ -208,7 +211,11 @@ func (s *Surveyor) pause(ctx context.Context) bool {
 	if wanted := s.wanted.Load(); time.Since(wanted.at) >= answerAfter {
 		s.answer(wanted)
 	}
-	continues := backoff.Pause(ctx, min(pauseFactor*worked, longestPause))
+	pause := min(pauseFactor*worked, longestPause)
+	if s.cfg.Moving() {
+		pause = movingPause
+	}
+	continues := backoff.Pause(ctx, pause)
 	s.turnBegan = time.Now()
 	return continues
 }

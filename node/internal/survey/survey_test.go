@@ -23,6 +23,7 @@ type node struct {
 	broken   ring.PartitionID
 	read     []ring.PartitionID
 	worked   time.Duration
+	moving   bool
 	surveys  uint64
 	answered chan struct{}
 }
@@ -57,6 +58,7 @@ func start(t *testing.T) *node {
 	}
 	n.Surveyor = New(Config{
 		Store: n, Log: slog.New(slog.DiscardHandler), Primaries: func() []ring.PartitionID { return ids }, Answered: func() { n.answered <- struct{}{} },
+		Moving: func() bool { return n.moving },
 		BusyKeys: func() []*kringv1.HeavyKey {
 			return []*kringv1.HeavyKey{{Partition: 7, Key: []byte("hot")}, {Partition: 7, Key: []byte("warm")}}
 		},
@@ -82,6 +84,16 @@ func TestLargePartitionAmongManySmallOnes(t *testing.T) {
 		require.LessOrEqual(t, 10*n.worked, time.Since(began))
 		require.Equal(t, "queue", string(n.survey(true).GetLargestKeys()[0].GetKey()))
 		require.Empty(t, n.read, "an idle node reads nothing")
+	})
+}
+
+func TestSurveyMakesWayForMoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, began := start(t), time.Now()
+		n.moving = true
+		require.NotEmpty(t, n.survey(false).GetUnreadPartitions())
+		require.LessOrEqual(t, time.Since(began), answerAfter+movingPause, "the answer does not wait")
+		require.Less(t, 100*n.worked, time.Since(began))
 	})
 }
 
