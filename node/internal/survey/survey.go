@@ -2,7 +2,8 @@
 //
 // A size comes from reading the partition, because sizes on disk are compressed, include overwritten data, and lack recent data. The
 // surveyor reads a partition again only when the writes since could have changed its size by an eighth. So the work is in proportion to the
-// writes, and an idle node does none. It reads in short turns, and takes a tenth of a core at most.
+// writes, and an idle node does none. Of partitions that are alike, it reads only a few (alike.go). It reads in short turns, and takes a
+// tenth of a core at most.
 package survey
 
 import (
@@ -153,7 +154,7 @@ func (s *Surveyor) Run(ctx context.Context) {
 	}
 }
 
-// measure reads the partitions whose sizes may be wrong, the most doubtful first. It stops early for another survey, which may be more
+// measure renews the sizes that may be wrong, the most doubtful first. It stops early for another survey, which may be more
 // urgent. It returns the last error.
 func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error) {
 	ids, drifts := s.cfg.Primaries(), map[ring.PartitionID]uint64{}
@@ -168,24 +169,36 @@ func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error)
 			drifts[id] = drift
 		}
 	}
-	for _, id := range slices.SortedFunc(maps.Keys(drifts), func(a, b ring.PartitionID) int { return cmp.Compare(drifts[b], drifts[a]) }) {
-		if ctx.Err() != nil || len(s.due) > 0 {
+	var read readings
+	byDrift := func(a, b ring.PartitionID) int { return cmp.Or(cmp.Compare(drifts[b], drifts[a]), cmp.Compare(a, b)) }
+	for _, id := range slices.SortedFunc(maps.Keys(drifts), byDrift) {
+		if !s.pause(ctx) || ctx.Err() != nil || len(s.due) > 0 {
 			break
 		}
-		next := &size{churn: s.cfg.Store.Churn(id), at: time.Now()}
-		written, old := next.churn.Written, s.sizes[id]
-		if old != nil {
-			written -= old.churn.Written
-		}
-		var err error
-		if next.Measured, err = s.cfg.Store.MeasureCopy(id, min(exactFactor*written, mostExact), func() bool { return s.pause(ctx) }); err != nil {
+		if err := s.renew(ctx, id, &read); err != nil {
 			failure = err
-			continue
 		}
-		next.steady = old != nil && distance(next.Bytes, old.Bytes) <= old.Bytes/driftShare
-		s.sizes[id] = next
 	}
 	return failure
+}
+
+// renew derives the size of a partition from the readings of this survey, or else reads the partition.
+func (s *Surveyor) renew(ctx context.Context, id ring.PartitionID, read *readings) (err error) {
+	old, now, disk := s.sizes[id], s.cfg.Store.Churn(id), s.cfg.Store.Size(id)
+	t := traits{drift: disk + now.Written, written: now.Written, changes: now.Changes, disk: disk, separated: now.Separated}
+	if old != nil {
+		t.before, t.drift = old.Bytes, old.drift(now)
+		t.written, t.changes = now.Written-old.churn.Written, now.Changes-old.churn.Changes
+	}
+	m, derived := read.derive(t)
+	if !derived {
+		if m, err = s.cfg.Store.MeasureCopy(id, min(exactFactor*t.written, mostExact), func() bool { return s.pause(ctx) }); err != nil {
+			return err
+		}
+		read.add(t, m)
+	}
+	s.sizes[id] = &size{Measured: m, churn: now, at: time.Now(), steady: old != nil && distance(m.Bytes, old.Bytes) <= old.Bytes/driftShare}
+	return nil
 }
 
 // drift returns by how many bytes a size may be wrong now. Each change may have replaced or deleted an average record.

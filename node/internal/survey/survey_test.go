@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,16 +19,17 @@ import (
 // node has partitions with records of 1 KiB. On disk they take a tenth. Reading 1 MiB takes 1 ms.
 type node struct {
 	*Surveyor
-	bytes    [50]uint64
-	churn    [50]store.Churn
-	broken   ring.PartitionID
-	read     []ring.PartitionID
-	worked   time.Duration
-	surveys  uint64
-	answered chan struct{}
+	bytes     [50]uint64
+	unflushed [50]uint64 // of bytes
+	churn     [50]store.Churn
+	broken    ring.PartitionID
+	read      []ring.PartitionID
+	worked    time.Duration
+	surveys   uint64
+	answered  chan struct{}
 }
 
-func (n *node) Size(id ring.PartitionID) uint64       { return n.bytes[id] / 10 }
+func (n *node) Size(id ring.PartitionID) uint64       { return (n.bytes[id] - n.unflushed[id]) / 10 }
 func (n *node) Churn(id ring.PartitionID) store.Churn { return n.churn[id] }
 
 func (n *node) MeasureCopy(id ring.PartitionID, _ uint64, pause func() bool) (store.Measured, error) {
@@ -105,10 +107,64 @@ func TestOnlyDoubtfulSizesAreReadAgain(t *testing.T) {
 	})
 }
 
+// Each partition that the survey reads enters Pebble's block cache. Derived sizes must not gather errors over many surveys.
+func TestFewOfAlikePartitionsAreRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, random := start(t), rand.New(rand.NewPCG(1, 2))
+		for round := range 100 {
+			sizes := n.survey(false).GetBytes()
+			require.LessOrEqual(t, len(n.read), len(n.bytes)/4, "round %d", round)
+			require.InEpsilonSlice(t, n.bytes[:], sizes, 1.0/driftShare, "round %d", round)
+			for range n.bytes[0] >> 10 * uint64(len(n.bytes)) / 4 {
+				id := ring.PartitionID(random.IntN(len(n.bytes)))
+				n.write(id, 1<<10)
+				if round >= 5 { // an overwrite
+					n.bytes[id] -= 1 << 10
+				}
+			}
+		}
+	})
+}
+
+func TestPartitionWithAnotherTraitIsRead(t *testing.T) {
+	usual := traits{before: 8000, drift: 8000, written: 8000, changes: 800, disk: 800, separated: 8000}
+	var read readings
+	for range leastAlike {
+		_, derived := read.derive(usual)
+		require.False(t, derived, "too few readings")
+		read.add(usual, store.Measured{Bytes: 16000, Records: 1600})
+	}
+	var other traits
+	for name, trait := range map[string]*uint64{
+		"before": &other.before, "written": &other.written, "changes": &other.changes, "disk": &other.disk, "separated": &other.separated,
+	} {
+		other = usual
+		_, derived := read.derive(other)
+		require.True(t, derived)
+		*trait /= 2
+		_, derived = read.derive(other)
+		require.False(t, derived, name)
+	}
+}
+
+// All partitions get the same writes, which are not on disk yet. Only every second one grows by them.
+func TestAllAreReadIfAlikePartitionsDisagree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := start(t)
+		n.survey(true)
+		for id := range ring.PartitionID(len(n.bytes)) {
+			n.write(id, 1<<20)
+			n.unflushed[id] = uint64(id%2) << 20
+			n.bytes[id] = 1<<20 + n.unflushed[id]
+		}
+		require.Equal(t, n.bytes[:], n.survey(true).GetBytes())
+	})
+}
+
 func TestSlowOrDamagedPartitionsDelayNoAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, began := start(t), time.Now()
-		n.bytes[9], n.broken = 400<<20, 3
+		n.bytes[9], n.broken = 400<<20, 1
 		first := n.survey(false)
 		require.Less(t, time.Since(began), 2*time.Second)
 		require.Empty(t, first.GetPartitions())
@@ -116,7 +172,7 @@ func TestSlowOrDamagedPartitionsDelayNoAnswer(t *testing.T) {
 		<-time.After(time.Minute)
 		synctest.Wait()
 		second := n.survey(true)
-		require.Equal(t, []uint32{3}, second.GetUnreadPartitions())
+		require.Equal(t, []uint32{1}, second.GetUnreadPartitions())
 		require.Contains(t, second.GetBytes(), uint64(400<<20))
 	})
 }
