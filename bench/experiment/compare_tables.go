@@ -27,7 +27,7 @@ func (r *Compare) heading() string {
 
 func (r *Compare) tables() []table.Table {
 	systems := table.Table{Header: []string{"system", "what", "copies", "with the write, and synced, when it is acknowledged", "sync", "reads", "client"}}
-	figures := table.Table{Header: []string{"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "disk bytes a user byte"}}
+	figures := table.Table{Header: []string{"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "disk bytes a user byte, all rounds"}}
 	var loads []string
 	loadKnown := false
 	for _, m := range r.Systems {
@@ -49,7 +49,7 @@ func (r *Compare) tables() []table.Table {
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.P50 / 1e3 }).Text(2),
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.P99 / 1e3 }).Text(2),
 				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.CPU }).Text(0),
-				spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.Disk }).Text(1),
+				diskOverRounds(s.Figures),
 			})
 			load := spreadBy(s.Figures, func(f *TurnFigures) float64 { return f.LoadAverage })
 			loads, loadKnown = append(loads, load.Text(1)), loadKnown || load.Highest > 0
@@ -69,6 +69,22 @@ func (r *Compare) tables() []table.Table {
 		return []table.Table{systems, figures, ratios, progress}
 	}
 	return []table.Table{systems, figures, ratios}
+}
+
+// diskOverRounds returns the disk bytes of all rounds for each of their user bytes, or "-" if none are known. Stores write in bursts
+// that one round may or may not contain: three nodes of Kring fill their next log files with 48 MiB of zeros at once. The ratio of a
+// slow round would charge such a burst to its few operations, and a median would omit it.
+func diskOverRounds(rounds []TurnFigures) string {
+	var disk, user float64
+	for _, f := range rounds {
+		if f.Disk > 0 { // the rounds are equally long, so their user bytes follow their throughput
+			disk, user = disk+f.Disk*f.Throughput, user+f.Throughput
+		}
+	}
+	if user == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%.1f", disk/user)
 }
 
 // ratioText returns the ratio. If the guarantees differ, it adds the number of the note that lists the differences.

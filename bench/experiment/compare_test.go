@@ -187,6 +187,24 @@ func TestARateThatWasNotHeldIsNotCompared(t *testing.T) {
 	assert.Equal(t, "kring has no such figure in round 1", unusable(&MeasuredStep{Figures: []TurnFigures{{Round: 1}}}, held, g))
 }
 
+// Each operation writes 20 bytes for a user byte. In one round, the servers also prepare log files.
+func TestDiskBytesDoNotDependOnTheRoundOfABurst(t *testing.T) {
+	cell := func(rounds []TurnFigures) string {
+		r := &Compare{Systems: []*Measured{{Name: Kring, Steps: []*MeasuredStep{{Name: Transfer64, Figures: rounds}}}}}
+		row := r.tables()[1].Rows[0]
+		return row[len(row)-1]
+	}
+	for burst := range 3 {
+		var rounds []TurnFigures
+		for _, rate := range []float64{1750, 250, 2000} {
+			rounds = append(rounds, TurnFigures{Speed: Speed{Throughput: rate}, Disk: 20})
+		}
+		rounds[burst].Disk += 56000 / rounds[burst].Throughput
+		assert.Equal(t, "34.0", cell(rounds), "burst in round %d", burst+1)
+	}
+	assert.Equal(t, "-", cell([]TurnFigures{{Speed: Speed{Throughput: 100}}}), "reads")
+}
+
 func TestSelect(t *testing.T) {
 	all, err := SelectWithBaseline(Peers(), nil)
 	require.NoError(t, err)
