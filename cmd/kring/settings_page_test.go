@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,14 +20,14 @@ const generatedSettings = "<!-- Generated from the commands: go test ./cmd/kring
 // TestSettingsPage keeps the reference of settings equal to the flags of the roles.
 func TestSettingsPage(t *testing.T) {
 	roles := []string{"coordinator", "node", "gateway"}
-	rows, count := map[string][]string{}, map[string]int{}
+	rows, rolesOf := map[string][]string{}, map[string][]string{}
 	for _, role := range roles {
 		cmd, _, err := newRoot().Find([]string{role})
 		require.NoError(t, err)
 		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			if !f.Hidden && f.Name != "help" {
 				rows[role] = append(rows[role], settingRow(f))
-				count[settingRow(f)]++
+				rolesOf[settingRow(f)] = append(rolesOf[settingRow(f)], role)
 			}
 		})
 	}
@@ -37,17 +38,21 @@ func TestSettingsPage(t *testing.T) {
 	require.True(t, found)
 	var page strings.Builder
 	page.WriteString(introduction + generatedSettings)
-	section := func(title, role string, shared bool) {
+	// A section of several roles has the rows that only these share. That of one role has its remaining rows.
+	listed := map[string]bool{}
+	section := func(title string, sharing ...string) {
 		fmt.Fprintf(&page, "\n## %s\n\n| flag | default | meaning |\n|---|---|---|\n", title)
-		for _, row := range rows[role] {
-			if shared == (count[row] == len(roles)) {
+		for _, row := range rows[sharing[0]] {
+			if slices.Equal(rolesOf[row], sharing) || len(sharing) == 1 && !listed[row] {
+				listed[row] = len(sharing) > 1
 				page.WriteString(row)
 			}
 		}
 	}
-	section("All roles", roles[0], true)
+	section("All roles", roles...)
+	section("Nodes and gateways", "node", "gateway")
 	for _, role := range roles {
-		section("kring "+role, role, false)
+		section("kring "+role, role)
 	}
 	if *updateSettings {
 		require.NoError(t, os.WriteFile(path, []byte(page.String()), 0o644))
