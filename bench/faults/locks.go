@@ -16,7 +16,7 @@ func (r *runner) checkLocks(ctx context.Context) Verdict {
 	released := newFindings("no lock remains", "nodes")
 	for _, id := range r.config.Cluster.Nodes() {
 		released.checked(1)
-		missing := r.until(ctx, func(ctx context.Context) (bool, string, error) {
+		missing := r.until(ctx, "the locks of "+id, func(ctx context.Context) (bool, string, error) {
 			keys, decisions, err := r.config.Locks.Locked(ctx, id)
 			return keys == 0 && decisions == 0, fmt.Sprintf("%d keys are locked, and %d decisions are kept", keys, decisions), err
 		})

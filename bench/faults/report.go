@@ -95,9 +95,9 @@ func (r *Report) Err() error {
 	return fmt.Errorf("seed %d: %d violations: %s", r.Seed, r.Violations, strings.Join(failed, "; "))
 }
 
-// finish compares the copies and completes the report.
-func (r *runner) finish(ctx context.Context) {
-	p := r.report
+// audit reads back the data and compares the copies. It returns the verdicts of all checks. The cluster must be whole.
+func (r *runner) audit(ctx context.Context) []Verdict {
+	r.load.Audit(ctx)
 	copies := newFindings("copies are equal to the byte", "partitions")
 	unequal, equal, err := r.settleCopies(ctx)
 	copies.checked(uint64(equal + len(unequal)))
@@ -108,12 +108,17 @@ func (r *runner) finish(ctx context.Context) {
 		copies.violation("%s", u)
 	}
 	r.checkStores(ctx, "the comparison of the copies")
-	p.Took = r.clock.Now()
-	p.Counts = r.load.Counts()
-	p.Verdicts = append(r.load.Verdicts(), copies.result(), r.stores.findings.result(), r.faults.result())
+	verdicts := append(r.load.Verdicts(), copies.result(), r.stores.findings.result(), r.faults.result())
 	if r.config.Locks != nil {
-		p.Verdicts = append(p.Verdicts, r.checkLocks(ctx))
+		verdicts = append(verdicts, r.checkLocks(ctx))
 	}
+	return verdicts
+}
+
+// finish completes the report.
+func (r *runner) finish(verdicts []Verdict) {
+	p := r.report
+	p.Took, p.Counts, p.Verdicts = r.clock.Now(), r.load.Counts(), verdicts
 	p.countKinds()
 	for _, v := range p.Verdicts {
 		p.Violations += v.Violations
@@ -153,11 +158,16 @@ func (r *Report) countKinds() {
 
 // settleCopies compares the copies until they are equal, because backups apply the last writes a little later.
 func (r *runner) settleCopies(ctx context.Context) (unequal []string, equal int, err error) {
-	until := r.clock.Now() + r.config.RecoverWithin
+	until, remind := r.clock.Now()+r.config.RecoverWithin, r.reminder("equal copies")
 	for {
 		unequal, equal, err = r.config.Cluster.Unequal(ctx)
 		if err == nil && len(unequal) == 0 || r.clock.Now() >= until || !pause(ctx, confirmPause) {
 			return unequal, equal, err
+		}
+		if err != nil {
+			remind(err.Error())
+		} else {
+			remind(unequal[0])
 		}
 	}
 }

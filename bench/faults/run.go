@@ -46,7 +46,8 @@ type Config struct {
 	// either, the run is void. Defaults 5 and 1000.
 	LeastEffective    int
 	LeastAcknowledged uint64
-	// RecoverWithin is the time in which the cluster must be whole again after a fault. Default 60 s.
+	// RecoverWithin is the time in which the cluster must be whole again after a fault. Otherwise the run ends with a
+	// violation. Meanwhile the run logs every 20 s what it waits for. Default 60 s.
 	RecoverWithin time.Duration
 	// EndWithin is how long a member can continue to run after a fault that may end it. A node whose disk was briefly
 	// full may detect that late, and it hands over its partitions before it exits. Until then the cluster looks whole.
@@ -94,6 +95,8 @@ type runner struct {
 	faults  *findings // violations that the faults themselves showed
 	stores  *stores
 	report  *Report
+	// unrecovered is what the cluster still lacked after RecoverWithin. If it is set, the run ends.
+	unrecovered string
 }
 
 // Run executes a run and returns its report. It returns an error only if the run could not be completed. For the
@@ -123,11 +126,15 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	missing := r.untilWhole(ctx)
 	r.load.Stop()
 	r.report.Gaps = begin.End()
-	if missing != "" {
-		r.faults.violation("the cluster is not whole at the end: %s", missing)
+	if missing == "" {
+		r.finish(r.audit(ctx))
+		return r.report, ctx.Err()
 	}
-	r.load.Audit(ctx)
-	r.finish(ctx)
+	// An audit needs a whole cluster. It would retry each unreadable key for seconds.
+	r.faults.violation("the cluster is not whole at the end, so nothing was read back: %s", missing)
+	r.finish(append(r.load.Verdicts(), r.stores.findings.result(), r.faults.result()))
+	stop()
+	r.load.Audit(watching) // with an ended context, this only ends the goroutines of the checks
 	return r.report, ctx.Err()
 }
 
@@ -166,7 +173,7 @@ func (r *runner) strikeAll(ctx context.Context) {
 		return
 	}
 	schedule := NewSchedule(r.config.Seed, r.config.Plan)
-	for {
+	for r.unrecovered == "" {
 		p := schedule.Next()
 		over := r.config.Duration > 0 && r.clock.Now() >= r.config.Duration
 		if over || r.load.counted() || r.config.Faults > 0 && p.Number > r.config.Faults || !pause(ctx, p.Pause) {
@@ -179,9 +186,13 @@ func (r *runner) strikeAll(ctx context.Context) {
 	}
 }
 
-// untilWhole waits until the cluster is whole. If that takes longer than RecoverWithin, it returns what is missing.
+// untilWhole waits until the cluster is whole. If that takes longer than RecoverWithin, it returns what is missing. All later calls
+// then return the same at once.
 func (r *runner) untilWhole(ctx context.Context) (missing string) {
-	return r.until(ctx, r.config.Cluster.Whole)
+	if r.unrecovered == "" {
+		r.unrecovered = r.until(ctx, "the cluster to recover", r.config.Cluster.Whole)
+	}
+	return r.unrecovered
 }
 
 // recover waits until the cluster is whole. Meanwhile it restarts members that exit, as a supervisor would.
@@ -261,12 +272,15 @@ func (s *strike) do(ctx context.Context) Fault {
 	f.Whole = s.clock.Now()
 	if missing != "" {
 		f.Errors = append(f.Errors, fmt.Sprintf("not whole %v after its end: %s", f.Whole-f.End, missing))
+	} else {
+		s.confirm(ctx, a, &f)
 	}
-	s.confirm(ctx, a, &f)
-	s.checkStores(ctx, s.plan.String())
-	s.awaitWrites(ctx, begun, &f)
+	if s.unrecovered == "" {
+		s.checkStores(ctx, s.plan.String())
+		s.awaitWrites(ctx, begun, &f)
+	}
 	f.Written, f.Gaps = begun.End().First, mark.End()
-	f.Healed = missing == "" && f.Written > 0
+	f.Healed = s.unrecovered == "" && f.Written > 0
 	if at, ok := s.watch.Noticed(f.Begin, f.Whole+1); ok {
 		f.Detected, f.WasDetected = at-f.Begin, true
 	}
@@ -349,11 +363,13 @@ func (s *strike) awaitWrites(ctx context.Context, mark *Mark, f *Fault) {
 	defer timer.Stop()
 	ask := time.NewTicker(confirmPause)
 	defer ask.Stop()
+	remind := s.reminder("writes to resume")
 	for !s.load.counted() { // afterwards nobody writes any more
 		select {
 		case <-mark.All():
 			return
 		case <-ask.C:
+			remind("an acknowledged write of each hot key")
 		case <-timer.C:
 			f.Errors = append(
 				f.Errors, fmt.Sprintf("not every hot key was written within %v of recovery", s.config.RecoverWithin),

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 )
 
 // stores checks that nodes keep their stores. A node replaces its store only if the data in it is damaged. So a new
@@ -52,7 +53,7 @@ func (s *stores) seen(id, store, after string) {
 func (r *runner) checkStores(ctx context.Context, after string) {
 	for _, id := range r.config.Cluster.Nodes() {
 		store := ""
-		missing := r.until(ctx, func(ctx context.Context) (bool, string, error) {
+		missing := r.until(ctx, "the store of "+id, func(ctx context.Context) (bool, string, error) {
 			node, err := r.config.Cluster.Node(ctx, id)
 			store = node.Store
 			return err == nil && store != "", "it has none", err
@@ -66,10 +67,11 @@ func (r *runner) checkStores(ctx context.Context, after string) {
 }
 
 // until repeats ask until it returns yes. If that takes longer than RecoverWithin, until returns what is missing.
-func (r *runner) until(ctx context.Context, ask func(ctx context.Context) (yes bool, missing string, err error)) (missing string) {
+func (r *runner) until(ctx context.Context, goal string, ask func(ctx context.Context) (yes bool, missing string, err error)) (missing string) {
 	ctx, cancel := context.WithTimeout(ctx, r.config.RecoverWithin)
 	defer cancel()
 	missing = "nobody was asked"
+	remind := r.reminder(goal)
 	for {
 		yes, what, err := ask(ctx)
 		switch {
@@ -80,6 +82,7 @@ func (r *runner) until(ctx context.Context, ask func(ctx context.Context) (yes b
 		case ctx.Err() == nil:
 			missing = err.Error()
 		}
+		remind(missing)
 		if !pause(ctx, askPause) {
 			return missing
 		}
@@ -88,8 +91,24 @@ func (r *runner) until(ctx context.Context, ask func(ctx context.Context) (yes b
 
 // await is until, but returns an error.
 func (r *runner) await(ctx context.Context, what string, ask func(ctx context.Context) (yes bool, missing string, err error)) error {
-	if missing := r.until(ctx, ask); missing != "" {
+	if missing := r.until(ctx, what, ask); missing != "" {
 		return fmt.Errorf("%s: %w", what, errors.New(missing))
 	}
 	return nil
+}
+
+// remindEvery is the time between two log lines of a long wait.
+const remindEvery = 20 * time.Second
+
+// reminder returns a function that a wait calls after each attempt. Once in remindEvery, it logs what is still missing.
+func (r *runner) reminder(goal string) (remind func(missing string)) {
+	began := r.clock.Now()
+	last := began
+	return func(missing string) {
+		if now := r.clock.Now(); now-last >= remindEvery {
+			last = now
+			r.config.Logger.Warn("still waiting", "for", goal, "missing", missing, "waited", (now - began).Round(time.Second),
+				"limit", r.config.RecoverWithin)
+		}
+	}
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -120,13 +121,22 @@ func TestSoak(t *testing.T) {
 	require.NoError(t, err)
 	defer stream.Close()
 	c.Load.Backups = &queueBackups{backups: b.backups, stream: stream, calls: calls}
+	running, stopCalls := context.WithCancel(t.Context())
+	defer stopCalls()
 	var calling sync.WaitGroup
 	calling.Go(func() { // it ends early, because the audit needs a cluster at rest
-		calls.run(t.Context(), scenes, duration*9/10, soakRoundEvery, func(finding) bool { return false })
+		calls.run(running, scenes, duration*9/10, soakRoundEvery, func(finding) bool { return false })
 	})
 	reports, err := faults.RunValid(t.Context(), c)
+	stopped := time.Now()
+	if err != nil || reports[len(reports)-1].Violations > 0 { // a failed run may have ended hours early
+		stopCalls()
+	}
 	calling.Wait()
 	require.NoError(t, err)
+	if running.Err() != nil {
+		calls.findings = slices.DeleteFunc(calls.findings, func(f finding) bool { return f.to.After(stopped) })
+	}
 	calls.conclude(t, scenes, func(f finding) bool { return duringFault(reports, f.from, f.to) })
 	conclude(t, "soak", reports)
 	require.Positive(t, calls.rounds["queue/backups"])
