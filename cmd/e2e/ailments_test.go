@@ -307,6 +307,5 @@ func figureFalseAlarms(t *testing.T) {
 		}
 	}))
 	failureTable.Row(t, fmt.Sprintf("%v at %.0f requests a second, with a join, a doubled weight and %d backups", time.Since(began).Round(time.Second), rate, backups),
-		fmt.Sprintf("%.0f nodes sidelined, %.0f declared failed", sidelined, b.failovers(t)), "none")
-	require.Zero(t, sidelined)
+		fmt.Sprintf("%.0f nodes sidelined, %.0f declared failed", sidelined, b.failovers(t)), "none is sidelined", met(t, sidelined == 0))
 }

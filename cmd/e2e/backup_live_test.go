@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os/exec"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -74,4 +76,27 @@ func figureBackupLive(t *testing.T) {
 	all := from.digest(t, "")
 	require.Equal(t, all, into.digest(t, ""))
 	t.Logf("equal exports: %s", all)
+	t.Run("TrimmedLog", trimmedLog)
+}
+
+// trimmedLog changes keys just before the moment of a backup, and then writes more than the node keeps of its log.
+// That is too much data for make test-all.
+func trimmedLog(t *testing.T) {
+	o, dir := startOperated(t, 1, 4), t.TempDir()
+	o.limit(t, func(l *api.Limits) { l.Guard.Off = true })
+	o.fill(t, 30_000)
+	var moments atomic.Int64
+	counted := func(path string, body []byte) bool { return atMoment(path, body) && moments.Add(1) == 1 }
+	_, err := o.disturb(t, o.bases[0], counted, func(*exec.Cmd) {
+		o.ok(t, "del", "--prefix", "users/000001")
+		o.ok(t, "put", "users/00020000", "changed")
+		for range 1300 { // the history has at most 1 GiB
+			_, err := o.rest[0].Put(t.Context(), []byte("large"), make([]byte, 1<<20), rest.PutOptions{})
+			require.NoError(t, err)
+		}
+	}, "backup", dir, "--timeout", "10m", "--addr")
+	require.NoError(t, err)
+	require.EqualValues(t, 2, moments.Load(), "the backup scans again, and chooses a later moment")
+	o.ok(t, "restore", dir, "--to-prefix", "old/")
+	require.Equal(t, o.digest(t, "users/"), o.digest(t, "old/users/"))
 }

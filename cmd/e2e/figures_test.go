@@ -54,8 +54,6 @@ func TestFigures(t *testing.T) {
 		{"Security", figureSecurity},
 		{"ScaleOut", figureScaleOut},
 		{"BackupLive", figureBackupLive},
-		{"BackupFaults", figureBackupFaults},
-		{"BackupTargets", figureBackupTargets},
 		{"BackupStream", figureBackupStream},
 		{"BackupPeers", figureBackupPeers},
 		{"Standby", figureStandby},

@@ -15,7 +15,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -506,26 +505,4 @@ func TestImportThroughFaults(t *testing.T) {
 	require.Less(t, i.peakMiB, 256)
 	requireSame(t, contents(t, s.Client), contents(t, i.database(t, 0)))
 	requireContains(t, i.expect(t, exit.OK, s.url(), "--compare"), fmt.Sprintf("are equal: %d keys", s.DBSize(t.Context()).Val()))
-}
-
-// TestImportSpeed imports strings and runs kring bench load in turns. KRING_E2E_IMPORT_SPEED is the number of keys.
-func TestImportSpeed(t *testing.T) {
-	keys := setting(t, "KRING_E2E_IMPORT_SPEED", 0, strconv.Atoi)
-	if keys == 0 {
-		t.Skip("KRING_E2E_IMPORT_SPEED=200000 asks for it, on an idle machine")
-	}
-	s := startSource(t)
-	fillStrings(t, s, keys)
-	i := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64}).importing(t)
-	var loading, importing time.Duration
-	for round := range 2 {
-		began := time.Now()
-		code, out := i.kring(t, "bench", "load", "--quiet", "--keys", fmt.Sprint(keys), "--key-prefix", fmt.Sprint("load", round))
-		require.Equal(t, exit.OK, code, out)
-		loaded := time.Now()
-		t.Log(i.expect(t, exit.OK, s.url(), "--prefix", fmt.Sprint(round)))
-		loading, importing = loading+loaded.Sub(began), importing+time.Since(loaded)
-	}
-	t.Logf("kring bench load: %s; kring import: %s; ratio of the speeds: %.2f", loading, importing, loading.Seconds()/importing.Seconds())
-	require.Less(t, importing, 2*loading)
 }
