@@ -4,16 +4,12 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"sort"
-	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -60,14 +56,14 @@ func TestStream(t *testing.T) {
 		t.Parallel()
 	}
 	s := startStreamRun(t, os.Getenv("KRING_E2E_STREAM_VARIANT"), max(duration/4, 15*time.Second))
-	load := startStreamLoad(t, s.redis)
+	load := startRedisLoad(t, redisPace{writers: 10 * time.Millisecond, counters: 200 * time.Millisecond}, s.redis)
 	s.startStream(t)
 	began := s.awaitMoment(t)
 	for round := 0; round == 0 || time.Since(began) < duration; round++ {
 		s.faults(t, round)
 	}
 	ended := s.awaitMoment(t)
-	load.stop()
+	require.NoError(t, load.check(t.Context()))
 	require.Contains(t, s.ok(t, "status"), "saved up to")
 	require.NoError(t, s.stream.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, s.stream.Wait())
@@ -81,10 +77,14 @@ func TestStream(t *testing.T) {
 	for i := range restores {
 		at := began.Add(time.Second + rand.N(ended.Sub(began)-time.Second)).Truncate(time.Second)
 		prefix := fmt.Sprintf("restored/%d/", i)
-		result := decoded[backup.Restored](t, s.ok(t, "restore", s.target, "--at", backup.Stamp(at), "--prefix", streamPrefix, "--to-prefix", prefix,
+		result := decoded[backup.Restored](t, s.ok(t, "restore", s.target, "--at", backup.Stamp(at), "--prefix", livePrefix, "--to-prefix", prefix,
 			fmt.Sprint("--extend-ttl=", i%2 == 0), "-o", "json"))
 		require.False(t, result.Moment.After(at))
-		load.check(t, prefix, &result)
+		require.Empty(t, result.NotRestored)
+		require.NoError(t, load.checkMoment(t.Context(), s.redis, prefix, result.Moment, result.Moment), "at %s", backup.Stamp(result.Moment))
+		lasting, err := s.redis.Keys(t.Context(), prefix+"kept/*").Result()
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, int(result.Written+result.Expired)-len(lasting), load.unexpired(result.Moment), "keys with a TTL")
 		ages = append(ages, at.Sub(result.Moment))
 	}
 	slices.Sort(ages)
@@ -180,153 +180,4 @@ func (s *streamRun) faults(t *testing.T, round int) {
 	if round > 0 {
 		letPass(t, 10*time.Second)
 	}
-}
-
-const (
-	streamPrefix   = "live/"
-	streamAccounts = 20
-	streamWriters  = 4
-	streamSlots    = 50  // keys that each writer overwrites in turn
-	streamFields   = 600 // make the hash a tree
-	streamTTL      = 1500 * time.Millisecond
-)
-
-// renameScript replaces the oldest field of the hash by a new one, and renames the hash. From time to time, it also stores a
-// tree that expires.
-const renameScript = `local from, to = KEYS[1], KEYS[2]
-	if redis.call('exists', from) == 0 then from, to = to, from end
-	repeat
-		local n = redis.call('incr', KEYS[3])
-		redis.call('hset', from, n, string.rep('v', 80))
-		redis.call('hdel', from, n - ARGV[1])
-	until n >= tonumber(ARGV[1])
-	if redis.call('exists', KEYS[4]) == 0 then
-		for i = 1, 4 do redis.call('rpush', KEYS[4], string.rep('e', 100000)) end
-		redis.call('pexpire', KEYS[4], ARGV[2])
-	end
-	return redis.call('rename', from, to)`
-
-// sent is a write that was repeated until it was acknowledged.
-type sent struct{ began, acknowledged time.Time }
-
-// streamLoad are clients whose writes each follow the acknowledgement of the one before.
-type streamLoad struct {
-	redis   *redis.Client
-	stop    func()
-	writers [streamWriters][]sent
-	brief   []sent // of keys with streamTTL
-}
-
-func startStreamLoad(t *testing.T, c *redis.Client) *streamLoad {
-	l, clients := &streamLoad{redis: c}, new(sync.WaitGroup)
-	running, cancel := context.WithCancel(t.Context())
-	l.stop = func() { cancel(); clients.Wait() }
-	t.Cleanup(l.stop)
-	repeat := func(pause time.Duration, log *[]sent, write func(ctx context.Context, i int) error) {
-		once := func(i int) {
-			w := sent{began: time.Now()}
-			if err := persist(context.WithoutCancel(running), func(ctx context.Context) error { return write(ctx, i) }); err != nil {
-				t.Error(err)
-			}
-			w.acknowledged = time.Now()
-			*log = append(*log, w)
-		}
-		once(0)
-		clients.Go(func() {
-			for i := 1; backoff.Pause(running, pause); i++ {
-				once(i)
-			}
-		})
-	}
-	for range 2 {
-		repeat(10*time.Millisecond, new([]sent), func(ctx context.Context, _ int) error {
-			_, err := c.TxPipelined(ctx, func(p redis.Pipeliner) error {
-				for _, amount := range []int64{7, -7} {
-					p.IncrBy(ctx, fmt.Sprint(streamPrefix, "bank/", rand.N(streamAccounts)), amount)
-				}
-				return nil
-			})
-			return err
-		})
-	}
-	repeat(50*time.Millisecond, new([]sent), func(ctx context.Context, _ int) error {
-		keys := []string{streamPrefix + "hash/a", streamPrefix + "hash/b", streamPrefix + "fields", streamPrefix + "brief/list"}
-		return c.Eval(ctx, renameScript, keys, streamFields, streamTTL.Milliseconds()).Err()
-	})
-	repeat(50*time.Millisecond, &l.brief, func(ctx context.Context, i int) error {
-		return c.Set(ctx, fmt.Sprint(streamPrefix, "brief/", i), "", streamTTL).Err()
-	})
-	for w := range l.writers {
-		repeat(5*time.Millisecond, &l.writers[w], func(ctx context.Context, i int) error {
-			return c.Set(ctx, fmt.Sprint(streamPrefix, "writer/", w, "/", i%streamSlots), i, 0).Err()
-		})
-	}
-	await.Until(t, "the hash is a tree", func() bool {
-		head, err := c.HLen(t.Context(), streamPrefix+"hash/a").Result()
-		return err == nil && head == streamFields
-	})
-	return l
-}
-
-// numbers returns the values of the keys from prefix+"0" on that exist, by their numbers.
-func (l *streamLoad) numbers(t *testing.T, prefix string, count int) map[int]int {
-	var keys []string
-	for i := range count {
-		keys = append(keys, fmt.Sprint(prefix, i))
-	}
-	values, err := l.redis.MGet(t.Context(), keys...).Result()
-	require.NoError(t, err)
-	found := map[int]int{}
-	for i, v := range values {
-		if text, ok := v.(string); ok {
-			found[i], err = strconv.Atoi(text)
-			require.NoError(t, err)
-		}
-	}
-	return found
-}
-
-// check compares the keys below prefix with the moment of their restore.
-func (l *streamLoad) check(t *testing.T, prefix string, r *backup.Restored) {
-	at, ctx := backup.Stamp(r.Moment), t.Context()
-	require.Empty(t, r.NotRestored, at)
-	balances, total := l.numbers(t, prefix+"bank/", streamAccounts), 0
-	for _, balance := range balances {
-		total += balance
-	}
-	require.Zero(t, total, "the total of the bank at %s", at)
-
-	fields := slices.Concat(l.redis.HKeys(ctx, prefix+"hash/a").Val(), l.redis.HKeys(ctx, prefix+"hash/b").Val())
-	newest, err := l.redis.Get(ctx, prefix+"fields").Int()
-	require.NoError(t, err)
-	var want []string
-	for i := range streamFields {
-		want = append(want, fmt.Sprint(newest-i))
-	}
-	require.Equal(t, slices.Sorted(slices.Values(want)), slices.Sorted(slices.Values(fields)), "the hash at %s", at)
-	require.EqualValues(t, 1, l.redis.Exists(ctx, prefix+"hash/a", prefix+"hash/b").Val(), "its names at %s", at)
-	require.Contains(t, []int64{0, 4}, l.redis.LLen(ctx, prefix+"brief/list").Val(), "the list at %s", at)
-
-	lasting := len(balances) + 2
-	for w, writes := range l.writers {
-		slots := l.numbers(t, fmt.Sprint(prefix, "writer/", w, "/"), streamSlots)
-		count, want := slices.Max(slices.Collect(maps.Values(slots)))+1, map[int]int{}
-		for i := max(count-streamSlots, 0); i < count; i++ {
-			want[i%streamSlots] = i
-		}
-		require.Equal(t, want, slots, "writer %d at %s", w, at)
-		acknowledged, begun := around(writes, r.Moment)
-		require.GreaterOrEqual(t, count, acknowledged, "writes that were acknowledged before %s", at)
-		require.LessOrEqual(t, count, begun, "writes that began after %s", at)
-		lasting += len(slots)
-	}
-	acknowledged, _ := around(l.brief, r.Moment)
-	_, expired := around(l.brief, r.Moment.Add(-streamTTL))
-	require.GreaterOrEqual(t, int(r.Written+r.Expired)-lasting, acknowledged-expired, "keys that had not expired at %s", at)
-}
-
-// around returns how many writes were acknowledged before a moment, and how many began before its millisecond ended.
-func around(writes []sent, moment time.Time) (acknowledged, begun int) {
-	return sort.Search(len(writes), func(i int) bool { return !writes[i].acknowledged.Before(moment) }),
-		sort.Search(len(writes), func(i int) bool { return !writes[i].began.Before(moment.Add(time.Millisecond)) })
 }

@@ -4,17 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 )
@@ -26,10 +23,7 @@ func TestCheckRepairsColdData(t *testing.T) {
 	const damaged, keys, valueBytes = "n2", 200, 16 << 10
 	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16}, isolation{})
 	b.putAll(t, keys, valueBytes)
-	load := faults.NewLoad(b.store, faults.NewClock(), seed(t, 1), faults.LoadConfig{
-		Prefix: "check/", HotKeys: 2, Lists: -1, Counters: -1, Expiring: -1, Pause: 20 * time.Millisecond,
-	})
-	load.Start(context.WithoutCancel(t.Context()))
+	load := startLoad(t, b.store, contendedMix)
 	check := func() string {
 		cmd := b.command(t, "check", "--wait")
 		require.NoError(t, cmd.Run(), "%s%s", cmd.Stdout, cmd.Stderr)
@@ -50,23 +44,13 @@ func TestCheckRepairsColdData(t *testing.T) {
 	b.waitHealthy(t)
 	require.Regexp(t, damaged+` +intact +16 `, check())
 
-	load.Stop()
-	counts := load.Counts()
-	require.Empty(t, counts.Errors, "requests that failed: %v", counts.Samples)
+	requireNoneFailed(t, load.end(t))
 	b.untilEqual(t)
 	var page api.Copies
 	require.NoError(t, b.rest[0].JSON(t.Context(), "/v1/cluster/copies", url.Values{"from": {"4"}, "limit": {"5"}}, &page))
 	require.True(t, page.Complete)
 	require.EqualValues(t, 9, page.Next)
-	load.Audit(t.Context())
-	requireVerdicts(t, load)
-	require.NoError(t, each(t, keys, func(ctx context.Context, i int) error {
-		read, err := b.getInTheEnd(ctx, keyOf(i))
-		if err == nil && !bytes.Equal(read, bulkValue(i, valueBytes)) {
-			err = fmt.Errorf("%s has other bytes", keyOf(i))
-		}
-		return err
-	}))
+	b.requireAll(t, keys, valueBytes)
 }
 
 // flipInLog flips a bit of value wherever the log of a node has it. A new large value is nowhere else.

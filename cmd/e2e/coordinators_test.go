@@ -108,7 +108,7 @@ func TestCoordinatorsComeAndGo(t *testing.T) {
 	c := startChanging(t, 4)
 	n := min(keyCount(t), 1000)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return c.putInTheEnd(ctx, i, 0) }))
-	stop := c.lightLoad(t, n)
+	load := startLoad(t, c.store, evenMix)
 
 	require.NoError(t, c.Start("c4"))
 	require.Contains(t, c.directOK(t, "coordinator", "add", "c4"), "coordinators: c1, c2, c3, c4; 3 of 4 decide")
@@ -126,9 +126,7 @@ func TestCoordinatorsComeAndGo(t *testing.T) {
 	// The three remaining coordinators decide: a node joins and gets copies.
 	require.NoError(t, c.Start("n4"))
 	c.waitEven(t, []string{"n1", "n2", "n3", "n4"})
-	requests := stop()
-	t.Logf("%d requests meanwhile, none failed", requests)
-	require.Greater(t, requests, int64(200))
+	requireNoneFailed(t, c.endAndDelete(t, load))
 	list := c.directOK(t, "coordinators")
 	require.NotContains(t, list, leader+" ")
 	require.NotContains(t, list, second+" ")
@@ -176,10 +174,9 @@ func (c *changing) testRestore(t *testing.T, n int) {
 	code, out := c.kring(t, "weight", "n2", "150", "--wait")
 	require.Equal(t, exit.OK, code, out)
 	require.NoError(t, each(t, n/2, func(ctx context.Context, i int) error { return c.putInTheEnd(ctx, i, 1) }))
-	w := c.startWorking(t, "restore")
-	w.until(t, "writes before the loss", func(since outcomes) bool { return since.acknowledged > 200 })
+	l := startLoad(t, c.store, evenMix)
 	c.loseCoordinators(t)
-	w.until(t, "writes continue without coordinators", func(since outcomes) bool { return since.acknowledged > 200 })
+	l.progress(t, "writes continue without coordinators")
 	require.NoError(t, c.Kill("n3"))
 	require.NoError(t, c.Start("n3"))
 
@@ -194,8 +191,8 @@ func (c *changing) testRestore(t *testing.T, n int) {
 
 	require.NoError(t, c.Start("c1"))
 	c.addOthers(t)
-	w.until(t, "writes after the restore", func(since outcomes) bool { return since.acknowledged > 200 })
-	c.requireIntact(t, w, n, 1)
+	l.progress(t, "writes after the restore")
+	c.requireIntact(t, l, n, 1)
 }
 
 // testBadBackups checks that a restore from a damaged backup fails and creates nothing.
@@ -237,11 +234,11 @@ func (c *changing) addOthers(t *testing.T) {
 	}
 }
 
-// requireIntact requires that no member, no key and no write of w is lost. The epochs must show the number of restores.
-func (c *changing) requireIntact(t *testing.T, w *working, n int, restores int) {
+// requireIntact requires that no member, no key and no write of l is lost. The epochs must show the number of restores.
+func (c *changing) requireIntact(t *testing.T, l *load, n int, restores int) {
 	t.Helper()
 	c.waitHealthy(t)
-	t.Logf("of writes meanwhile: %+v", w.end(t))
+	c.endAndDelete(t, l)
 	began, repeats := time.Now(), atomic.Int64{}
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error {
 		round := 0
@@ -278,8 +275,7 @@ func (c *changing) getInTheEnd(ctx context.Context, gateway int, key []byte, rep
 }
 
 func (c *changing) testRebuild(t *testing.T, n int) {
-	w := c.startWorking(t, "rebuild")
-	w.until(t, "writes before the loss", func(since outcomes) bool { return since.acknowledged > 200 })
+	l := startLoad(t, c.store, evenMix)
 	c.loseCoordinators(t)
 	var addresses []string
 	for _, m := range c.Topology().Of(local.Node) {
@@ -321,5 +317,5 @@ func (c *changing) testRebuild(t *testing.T, n int) {
 
 	require.NoError(t, c.Start("c1"))
 	c.addOthers(t)
-	c.requireIntact(t, w, n, 2)
+	c.requireIntact(t, l, n, 2)
 }

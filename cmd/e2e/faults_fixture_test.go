@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -32,7 +34,6 @@ type breakable struct {
 	links   *netns.Network // the same network
 	disks   *breakage.Disks
 	syncs   *breakage.Syncs // nil: the binary was built without the tag faults
-	store   *faults.REST
 
 	strangers *breakage.Strangers
 	backups   *breakage.Backups
@@ -124,10 +125,6 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 	t.Cleanup(b.control.Close)
 	b.backups, err = breakage.NewBackups(b.control, t.TempDir())
 	require.NoError(t, err)
-	target, err := bench.NewREST(bench.RESTConfig{Addresses: b.bases, Connections: 128, Timeout: 10 * time.Second})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, target.Close()) })
-	b.store = faults.NewREST(target)
 	b.addStrangers(t, kring, filepath.Join(dir, "strangers"))
 	return b
 }
@@ -220,6 +217,18 @@ func (b *breakable) putAll(t *testing.T, keys, valueBytes int) {
 				return err
 			}
 		}
+	}))
+}
+
+// requireAll reads back the keys of putAll.
+func (b *breakable) requireAll(t *testing.T, keys, valueBytes int) {
+	t.Helper()
+	require.NoError(t, each(t, keys, func(ctx context.Context, i int) error {
+		read, err := b.getInTheEnd(ctx, keyOf(i))
+		if err == nil && !bytes.Equal(read, bulkValue(i, valueBytes)) {
+			err = fmt.Errorf("%s has other bytes", keyOf(i))
+		}
+		return err
 	}))
 }
 

@@ -1,15 +1,12 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/proto/kverr"
@@ -36,10 +33,7 @@ func TestKillsDuringMoves(t *testing.T) {
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: killPartitions}, isolation{later: []string{joiner}})
 	watch := watchMoves(t, b.fixture)
 	b.putAll(t, killKeys, killValueBytes)
-	load := faults.NewLoad(b.store, faults.NewClock(), seed(t, 1), faults.LoadConfig{
-		Prefix: "kills/", Lists: -1, Counters: -1, Expiring: -1, Pause: 50 * time.Millisecond,
-	})
-	load.Start(context.WithoutCancel(t.Context()))
+	load := startLoad(t, b.store, contendedMix)
 	// Copies move one at a time and at the lowest rate, whatever the client latency. With the guard on, enough clients
 	// would hold copies back. On a busy machine with few clients, copies would move too fast. Transfers from a log get
 	// the same rate as snapshots.
@@ -72,17 +66,8 @@ func TestKillsDuringMoves(t *testing.T) {
 	})
 	b.waitEven(t, b.control.Nodes())
 	b.waitHealthy(t)
-	load.Stop()
-	logCounts(t, load.Counts())
-	load.Audit(t.Context())
-	requireVerdicts(t, load)
-	require.NoError(t, each(t, killKeys, func(ctx context.Context, i int) error {
-		read, err := b.getInTheEnd(ctx, keyOf(i))
-		if err == nil && !bytes.Equal(read, bulkValue(i, killValueBytes)) {
-			err = fmt.Errorf("%s has other bytes", keyOf(i))
-		}
-		return err
-	}))
+	load.end(t)
+	b.requireAll(t, killKeys, killValueBytes)
 	b.untilEqual(t)
 	b.untilSeen(t, watch)
 	tally := watch.take()

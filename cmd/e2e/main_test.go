@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -34,9 +35,12 @@ var (
 	breakableBinary = sync.OnceValues(func() (string, error) { return build("kring-faults", "-tags", "faults") })
 )
 
+// withoutDWARF shortens the link. Stack traces and profiles do not need that data.
+const withoutDWARF = "-ldflags=-w"
+
 func build(name string, flags ...string) (string, error) {
 	path := filepath.Join(scratch, name)
-	arguments := append([]string{"build", "-o", path}, flags...)
+	arguments := append([]string{"build", withoutDWARF, "-o", path}, flags...)
 	output, err := exec.Command("go", append(arguments, "github.com/kringdb/kring/cmd/kring")...).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, output)
@@ -100,11 +104,11 @@ type fixture struct {
 	logs  string         // the directory with the logs of members that are processes
 	bases []string       // addresses of the gateways: http://IP:PORT
 	rest  []*rest.Client // one for each gateway
+	store *faults.REST   // uses all gateways
 	redis []string       // with Request.Redis, one for each gateway: IP:PORT
 	// With startEncrypted, the last gateway has further ports for TLS.
 	https, redisTLS string
 	certificate     string // its file
-	loads           int    // calls of loaded
 }
 
 // start creates a cluster, starts it and waits until it is healthy. The cluster stops cleanly at the end of the test.
@@ -131,6 +135,7 @@ func startLaidOut(t *testing.T, dir string, layout *local.Topology, runner local
 			f.redis = append(f.redis, m.Redis)
 		}
 	}
+	f.store = restStore(t, "", f.bases...)
 	t.Cleanup(func() {
 		if err := f.Close(); err != nil {
 			t.Errorf("the cluster did not stop cleanly: %v", err)

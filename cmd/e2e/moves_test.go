@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,7 +27,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	f := startWithout(t, local.Request{Coordinators: 3, Nodes: 6, Gateways: 2, Partitions: 256}, "n6")
 	n := keyCount(t)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
-	stop := f.load(t, n)
+	load := startLoad(t, f.store, evenMix)
 
 	require.NoError(t, f.Start("n6"))
 	f.waitEven(t, []string{"n1", "n2", "n3", "n4", "n5", "n6"})
@@ -39,9 +37,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	require.Equal(t, http.StatusAccepted, response.StatusCode, "%s", body)
 	f.waitEven(t, []string{"n1", "n3", "n4", "n5", "n6"})
 
-	requests := stop()
-	t.Logf("%d requests meanwhile, none failed", requests)
-	require.Greater(t, requests, int64(1000))
+	requireNoneFailed(t, f.endAndDelete(t, load))
 	f.readAll(t, 0, n, 0)
 	f.audit(t, n)
 	f.requireNoErrorLogged(t)
@@ -66,30 +62,6 @@ func startWithout(t *testing.T, request local.Request, later string) *fixture {
 func expectNodes(layout *local.Topology, c *local.Command, later int) {
 	if at := slices.Index(c.Args, "--bootstrap-nodes"); at >= 0 {
 		c.Args[at+1] = strconv.Itoa(len(layout.Of(local.Node)) - later)
-	}
-}
-
-// load reads and writes until stop, which returns the number of requests. No request may fail.
-func (f *fixture) load(t *testing.T, n int) (stop func() int64) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	var requests atomic.Int64
-	var working sync.WaitGroup
-	for caller := range callers / 4 {
-		working.Go(func() {
-			for i := caller; ctx.Err() == nil; i += callers / 4 {
-				if err := f.mixed(t.Context(), i, n); err != nil {
-					t.Errorf("after %d requests: %v", requests.Load(), err)
-					return
-				}
-				requests.Add(2)
-			}
-		})
-	}
-	return func() int64 {
-		cancel()
-		working.Wait()
-		return requests.Load()
 	}
 }
 

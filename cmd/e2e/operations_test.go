@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"os/exec"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
@@ -29,7 +27,7 @@ func TestDrainAndRemove(t *testing.T) {
 	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 4, Gateways: 2})
 	n := min(keyCount(t), 2000)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
-	stopLoad := f.lightLoad(t, n)
+	load := startLoad(t, f.store, evenMix)
 	compareEvents := f.followEvents(t)
 
 	drain := f.command(t, "drain", leaving, "--wait")
@@ -60,7 +58,7 @@ func TestDrainAndRemove(t *testing.T) {
 		require.Equal(t, map[bool]int{true: 0, false: int(f.Topology().Partitions)}[m.Node == leaving], m.Copies, m.Node)
 	}
 	require.NoError(t, f.Start(leader))
-	t.Logf("%d requests, none failed", stopLoad())
+	requireNoneFailed(t, f.endAndDelete(t, load))
 	f.waitHealthy(t)
 	f.audit(t, n)
 	compareEvents()
@@ -164,33 +162,4 @@ func (f *fixture) leader(t *testing.T) (id string) {
 		return id != ""
 	})
 	return id
-}
-
-// lightLoad reads and writes at a low rate until stop. No request may fail.
-func (f *fixture) lightLoad(t *testing.T, n int) (stop func() int64) {
-	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
-	var requests atomic.Int64
-	group, _ := errgroup.WithContext(t.Context())
-	for caller := range 4 {
-		group.Go(func() error {
-			for i := caller; ctx.Err() == nil; i += 4 {
-				if err := f.mixed(t.Context(), i, n); err != nil {
-					return err
-				}
-				requests.Add(2)
-				select {
-				case <-ctx.Done():
-				case <-time.After(5 * time.Millisecond):
-				}
-			}
-			return nil
-		})
-	}
-	return func() int64 {
-		t.Helper()
-		cancel()
-		require.NoError(t, group.Wait())
-		return requests.Load()
-	}
 }

@@ -5,10 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
@@ -92,103 +89,48 @@ func (f *fixture) get(ctx context.Context, gateway int, key []byte) ([]byte, err
 	return value.Bytes(), nil
 }
 
-// testKillAll writes through one gateway and kills every process at once. After the restart, every acknowledged write
+// testKillAll kills every process at once, under load. After the restart, every acknowledged write
 // must be readable through both gateways. Each key must be on exactly three nodes.
 func testKillAll(t *testing.T, f *fixture, n int) {
-	var repeats atomic.Int64
-	require.NoError(t, each(t, n, func(ctx context.Context, i int) error {
-		for attempt := 1; ; attempt++ {
-			_, err := f.rest[0].Put(ctx, keyOf(i), valueOf(i, 0), rest.PutOptions{})
-			var problem *rest.Problem
-			if !errors.As(err, &problem) || !problem.Retryable || attempt == maxAttempts {
-				return err
-			}
-			// This writes the same value again. That does no harm if the first attempt was applied.
-			repeats.Add(1)
-		}
-	}))
-	t.Logf("%d keys written, %d attempts had to be repeated", n, repeats.Load())
-	// More writes are in progress while all processes are killed. The acknowledged ones must also survive.
-	acknowledged := f.writeUntilKilled(t, n)
+	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
+	l := startLoad(t, f.store, busyMix)
+	var killing errgroup.Group
+	for _, m := range f.Topology().Members {
+		killing.Go(func() error { return f.Kill(m.ID) })
+	}
+	require.NoError(t, killing.Wait())
+	l.stop()
 	for _, m := range f.Topology().Members {
 		require.NoError(t, f.Start(m.ID))
 	}
 	f.waitHealthy(t)
 	f.readAll(t, 1, n, 0)
 	f.readAll(t, 0, n, 0)
-	for key := range acknowledged {
-		value, err := f.get(t.Context(), 1, []byte(key))
-		require.NoError(t, err, "%s was acknowledged", key)
-		require.Equal(t, "late", string(value))
-	}
-	f.deleteLate(t, acknowledged)
+	f.endAndDelete(t, l)
 	f.audit(t, n)
 }
 
-func lateKey(caller, i int) []byte { return fmt.Appendf(nil, "late/%d/%d", caller, i) }
-
-// writeUntilKilled writes through both gateways and kills all processes in the meantime. It returns the keys with
-// acknowledged writes.
-func (f *fixture) writeUntilKilled(t *testing.T, n int) map[string]bool {
-	t.Helper()
-	var (
-		mu           sync.Mutex
-		acknowledged = make(map[string]bool)
-		enough       = make(chan struct{})
-		once         sync.Once
-		writing      sync.WaitGroup
-	)
-	for caller := range callers {
-		writing.Go(func() {
-			for i := range n {
-				key := lateKey(caller, i)
-				if _, err := f.rest[caller%len(f.rest)].Put(t.Context(), key, []byte("late"), rest.PutOptions{}); err != nil {
-					return // the processes were killed
-				}
-				mu.Lock()
-				acknowledged[string(key)] = true
-				if len(acknowledged) >= 10*callers {
-					once.Do(func() { close(enough) })
-				}
-				mu.Unlock()
+// testKilledAtWork kills one process under load and restarts it while the load continues. Whichever process it is,
+// every acknowledged write must be present and every refused one absent. Each key must be on exactly three nodes.
+func testKilledAtWork(t *testing.T, f *fixture, n int) {
+	for _, victim := range []local.Member{{Role: local.Node, ID: "n2"}, {Role: local.Gateway, ID: "g2"}, {Role: local.Coordinator, ID: f.leader(t)}} {
+		t.Run(string(victim.Role), func(t *testing.T) {
+			l := startLoad(t, restStore(t, "", f.bases...), busyMix)
+			require.NoError(t, f.Kill(victim.ID))
+			l.progress(t, "writes without it")
+			require.NoError(t, f.Start(victim.ID))
+			f.waitHealthy(t)
+			l.progress(t, "writes after it is back")
+			counts := f.endAndDelete(t, l)
+			if victim.Role == local.Gateway {
+				require.NotEmpty(t, counts.Errors, "the clients have used the killed gateway")
 			}
+			if victim.Role == local.Coordinator {
+				requireNoneFailed(t, counts)
+			}
+			f.audit(t, n)
 		})
 	}
-	select {
-	case <-enough:
-	case <-time.After(healthyWithin):
-		t.Error("too few writes were acknowledged")
-	}
-	var killing sync.WaitGroup
-	for _, m := range f.Topology().Members {
-		killing.Go(func() {
-			if err := f.Kill(m.ID); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	killing.Wait()
-	writing.Wait()
-	return acknowledged
-}
-
-// deleteLate deletes the keys that writeUntilKilled wrote or may have written.
-func (f *fixture) deleteLate(t *testing.T, acknowledged map[string]bool) {
-	t.Helper()
-	next := make([]int, callers) // first key without an acknowledged write, by caller
-	for caller := range callers {
-		for acknowledged[string(lateKey(caller, next[caller]))] {
-			next[caller]++
-		}
-	}
-	require.NoError(t, each(t, callers, func(ctx context.Context, caller int) error {
-		for i := 0; i <= next[caller]; i++ {
-			if _, err := f.rest[0].Delete(ctx, lateKey(caller, i), nil); err != nil {
-				return err
-			}
-		}
-		return nil
-	}))
 }
 
 // testNoCoordinators runs mixed load through running gateways while no coordinator runs. No request may fail.
@@ -202,25 +144,12 @@ func testNoCoordinators(t *testing.T, f *fixture, n int) {
 		require.NoError(t, end(m.ID))
 	}
 	before := f.coordinatorWaits(t)
-	ctx, cancel := context.WithTimeout(t.Context(), loadTime(t))
-	defer cancel()
-	var requests atomic.Int64
-	group, _ := errgroup.WithContext(t.Context())
-	for caller := range callers {
-		group.Go(func() error {
-			for i := caller; ctx.Err() == nil; i += callers {
-				if err := f.mixed(t.Context(), i, n); err != nil {
-					return err
-				}
-				requests.Add(2)
-			}
-			return nil
-		})
-	}
-	require.NoError(t, group.Wait(), "after %d requests", requests.Load())
-	waited := f.coordinatorWaits(t) - before
-	t.Logf("%d requests without a coordinator, %.0f of them had to wait for one", requests.Load(), waited)
-	require.Less(t, waited, max(1, 0.001*float64(requests.Load())))
+	l := startLoad(t, restStore(t, "", f.bases...), evenMix)
+	letPass(t, loadTime(t))
+	f.readAll(t, 0, n, 0)
+	counts := f.endAndDelete(t, l)
+	requireNoneFailed(t, counts)
+	require.Less(t, f.coordinatorWaits(t)-before, 0.001*float64(counts.Acknowledged()+uint64(n)), "requests that waited for a coordinator")
 
 	cluster, err := f.rest[0].Cluster(t.Context())
 	require.NoError(t, err, "people still get an answer")
@@ -229,16 +158,6 @@ func testNoCoordinators(t *testing.T, f *fixture, n int) {
 		require.NoError(t, f.Start(m.ID))
 	}
 	f.waitHealthy(t)
-}
-
-// mixed reads a key that must exist and writes it again.
-func (f *fixture) mixed(ctx context.Context, i, n int) error {
-	gateway := i % len(f.rest)
-	if _, err := f.get(ctx, gateway, keyOf(i%n)); err != nil {
-		return err
-	}
-	_, err := f.rest[gateway].Put(ctx, keyOf(i%n), valueOf(i%n, 0), rest.PutOptions{})
-	return err
 }
 
 // coordinatorWaits returns the number of requests that had to wait for a coordinator, over all gateways.

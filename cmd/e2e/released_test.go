@@ -2,10 +2,13 @@ package e2e
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"strings"
 	"sync"
 	"testing"
 
@@ -26,9 +29,11 @@ func releasedBinary(t *testing.T, commit string) string {
 		t.Skip("this is no clone, so no release can be built")
 	}
 	repository := string(root[:len(root)-1])
-	if exec.Command("git", "-C", repository, "cat-file", "-e", commit+"^{commit}").Run() != nil {
+	hash, err := exec.Command("git", "-C", repository, "rev-parse", "--verify", commit+"^{commit}").Output()
+	if err != nil {
 		t.Skip("this clone lacks the release's commit: git fetch --unshallow")
 	}
+	commit = strings.TrimSpace(string(hash))
 	build, _ := released.LoadOrStore(commit, sync.OnceValues(func() (string, error) { return buildReleased(repository, commit) }))
 	path, err := build.(func() (string, error))()
 	require.NoError(t, err)
@@ -38,20 +43,34 @@ func releasedBinary(t *testing.T, commit string) string {
 // released has the function that builds each commit once.
 var released sync.Map
 
-func buildReleased(repository, commit string) (string, error) {
-	dir := filepath.Join(scratch, "released-"+commit)
-	source, tar, path := filepath.Join(dir, "source"), filepath.Join(dir, "source.tar"), filepath.Join(dir, "kring")
+// buildReleased keeps its result in the user's cache directory, because a commit never changes.
+func buildReleased(repository, commit string) (_ string, err error) {
+	cache, err := os.UserCacheDir()
+	if err != nil { // the user has no home directory
+		cache = scratch
+	}
+	dir := filepath.Join(cache, "kring-e2e", commit+"-"+runtime.Version()+"-"+runtime.GOARCH)
+	path := filepath.Join(dir, "kring")
+	if _, err := os.Stat(path); err == nil {
+		return path, nil
+	}
+	work := fmt.Sprint(dir, ".", os.Getpid())
+	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
+	source, tar := filepath.Join(work, "source"), filepath.Join(scratch, commit+".tar")
 	if err := os.MkdirAll(source, 0o750); err != nil {
 		return "", err
 	}
 	for _, command := range []*exec.Cmd{
 		exec.Command("git", "-C", repository, "archive", "-o", tar, commit),
 		exec.Command("tar", "-xf", tar, "-C", source),
-		exec.Command("go", "build", "-C", source, "-trimpath", "-o", path, "./cmd/kring"),
+		exec.Command("go", "build", "-C", source, "-trimpath", "-buildvcs=false", withoutDWARF, "-o", filepath.Join(work, "kring"), "./cmd/kring"),
 	} {
 		if output, err := command.CombinedOutput(); err != nil {
 			return "", fmt.Errorf("%v: %w\n%s", command.Args, err, output)
 		}
+	}
+	if err := os.Rename(work, dir); err != nil && !errors.Is(err, os.ErrExist) { // another run may have been faster
+		return "", err
 	}
 	return path, nil
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 )
@@ -24,10 +23,7 @@ func TestReplace(t *testing.T) {
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 64}, isolation{later: []string{by}})
 	watch := watchMoves(t, b.fixture)
 	b.putAll(t, keys, valueBytes)
-	load := faults.NewLoad(b.store, faults.NewClock(), seed(t, 1), faults.LoadConfig{
-		Prefix: "replace/", Lists: -1, Counters: -1, Expiring: -1, Pause: 20 * time.Millisecond,
-	})
-	load.Start(context.WithoutCancel(t.Context()))
+	load := startLoad(t, b.store, contendedMix)
 	held := copiesOf(watch.newest(), old)
 	watch.take()
 	replace := b.command(t, "replace", old, by, "--yes", "--wait")
@@ -46,18 +42,8 @@ func TestReplace(t *testing.T) {
 	require.ErrorContains(t, b.Handle(old).Err(), old+" was removed from the cluster")
 	b.waitEven(t, []string{"n1", "n2", "n4", by})
 	b.waitHealthy(t)
-	load.Stop()
-	counts := load.Counts()
-	logCounts(t, counts)
-	load.Audit(t.Context())
-	requireVerdicts(t, load)
-	require.NoError(t, each(t, keys, func(ctx context.Context, i int) error {
-		read, err := b.getInTheEnd(ctx, keyOf(i))
-		if err == nil && !bytes.Equal(read, bulkValue(i, valueBytes)) {
-			err = fmt.Errorf("%s has other bytes", keyOf(i))
-		}
-		return err
-	}))
+	counts := load.end(t)
+	b.requireAll(t, keys, valueBytes)
 	members, err := b.rest[0].Members(t.Context())
 	require.NoError(t, err)
 	require.Len(t, members.Nodes, 4)
@@ -69,7 +55,7 @@ func TestReplace(t *testing.T) {
 	if b.failovers(t) > 0 { // on an overloaded machine, healthy nodes are declared failed
 		return
 	}
-	require.Empty(t, counts.Errors, "requests that failed: %v", counts.Samples)
+	requireNoneFailed(t, counts)
 	require.Equal(t, held, tally.total(), "each copy moves once: %v", tally.began)
 	require.Equal(t, int(b.Topology().Replicas), tally.least)
 	require.Regexp(t, fmt.Sprintf(`moved %d copies .*; minimum: %d copies`, held, held), replace.Stdout.(*bytes.Buffer).String())

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"os/exec"
 	"strconv"
@@ -28,9 +27,7 @@ func TestRollingRestart(t *testing.T) {
 	skipIfShort(t)
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
 	rounds := setting(t, "KRING_E2E_ROUNDS", 1, strconv.Atoi)
-	untilNotVoid(t, func(attempt int) (void string) {
-		return b.rollingRestart(t, fmt.Sprintf("rolling%d/", attempt), rounds)
-	})
+	untilNotVoid(t, func(int) (void string) { return b.rollingRestart(t, rounds) })
 }
 
 // maxVoid bounds the void attempts in a row.
@@ -51,13 +48,10 @@ func untilNotVoid(t *testing.T, attempt func(attempt int) (void string)) {
 
 // rollingRestart restarts every node under load, for the given number of rounds. If the attempt is void, it returns the
 // reason.
-func (b *breakable) rollingRestart(t *testing.T, prefix string, rounds int) (void string) {
+func (b *breakable) rollingRestart(t *testing.T, rounds int) (void string) {
 	t.Helper()
 	before := b.failovers(t)
-	load := faults.NewLoad(b.store, faults.NewClock(), seed(t, 1), faults.LoadConfig{
-		Prefix: prefix, Inserts: 64, Registers: -1, Lists: -1, Counters: -1, Expiring: -1, Pause: 100 * time.Millisecond,
-	})
-	load.Start(context.WithoutCancel(t.Context()))
+	load := startLoad(t, b.store, faults.LoadConfig{Inserts: 64, Registers: -1, Lists: -1, Counters: -1, Expiring: -1, Pause: 100 * time.Millisecond})
 	for range rounds {
 		for _, id := range b.control.Nodes() {
 			require.NoError(t, b.Stop(id))
@@ -66,17 +60,11 @@ func (b *breakable) rollingRestart(t *testing.T, prefix string, rounds int) (voi
 			t.Logf("%s restarted: %v", id, load.Counts().Errors)
 		}
 	}
-	load.Stop()
-	counts := load.Counts()
-	logCounts(t, counts)
-	load.Audit(t.Context())
-	for _, v := range load.Verdicts() {
-		require.Zero(t, v.Violations, "%s: %v", v.Check, v.Findings)
-	}
+	counts := load.end(t)
 	if n := b.failovers(t) - before; n > 0 && len(counts.Errors) > 0 {
 		return fmt.Sprintf("%v nodes were taken for failed while none has; %v", n, counts.Errors)
 	}
-	require.Empty(t, counts.Errors, "requests that failed: %v", counts.Samples)
+	requireNoneFailed(t, counts)
 	require.Zero(t, counts.Unknown())
 	require.Greater(t, counts.Acknowledged(), uint64(1000))
 	return ""

@@ -3,11 +3,8 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -35,7 +32,7 @@ func TestStandby(t *testing.T) {
 	request := local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16, Redis: true}
 	source := startProcesses(t, request)
 	request.Partitions = 7
-	load := startStandbyLoad(t, redisOf(t, source))
+	load := startRedisLoad(t, redisPace{writers: 50 * time.Millisecond, counters: 200 * time.Millisecond}, redisOf(t, source))
 	p := startStandbyPair(t, source, startProcesses(t, request), standbyBackupFlags...)
 	p.awaitCurrent(t, time.Now())
 	stopReading := load.readAt(t, redisOf(t, p.standby.fixture))
@@ -65,15 +62,19 @@ func TestStandby(t *testing.T) {
 	if bound := killed.Add(-4 * time.Second); duration > 0 && bound.After(least) {
 		least = bound
 	}
-	load.check(t, redisOf(t, p.standby.fixture), least, promoted.Moment)
+	port := redisOf(t, p.standby.fixture)
+	require.NoError(t, load.history.check())
+	require.NoError(t, load.checkMoment(t.Context(), port, livePrefix, least, promoted.Moment))
+	require.Len(t, port.LRange(t.Context(), kept+"lease", 0, -1).Val(), leaseElements)
+	require.Greater(t, port.TTL(t.Context(), kept+"lease").Val(), time.Minute)
 
-	p.standby.ok(t, "put", "live/bank/0", "changed after the promotion")
-	keys := p.standby.ok(t, "export", "live/")
+	p.standby.ok(t, "put", kept+"bank/0", "changed after the promotion")
+	keys := p.standby.ok(t, "export", kept)
 	require.NoError(t, p.follower.Signal(syscall.SIGCONT))
 	require.NoError(t, p.follower.wait())
 	p.standby.fails(t, "was promoted", "restore", p.target, "--follow")
 	require.Contains(t, p.standby.ok(t, "restore", p.target, "--promote"), "an earlier run has promoted")
-	require.Equal(t, keys, p.standby.ok(t, "export", "live/"))
+	require.Equal(t, keys, p.standby.ok(t, "export", kept))
 	p.standby.waitHealthy(t)
 }
 
@@ -144,90 +145,20 @@ func (p *standbyPair) randomFault(t *testing.T, random *rand.Rand) {
 	p.awaitRecovered(t)
 }
 
-const (
-	standbyBacklog = 300 // jobs, so that the queue is a tree
-	leaseElements  = 4
-)
-
-// Each script leaves a state that check can recognize.
-const (
-	produceScript = `repeat redis.call('rpush', KEYS[1], redis.call('incr', KEYS[2]) .. ' ' .. string.rep('j', 150))
-		until redis.call('llen', KEYS[1]) >= tonumber(ARGV[1])`
-	renewScript = `if redis.call('exists', KEYS[1]) == 0 then
-			for i = 1, ARGV[1] do redis.call('rpush', KEYS[1], i .. string.rep('e', 20000)) end
-		end
-		return redis.call('pexpire', KEYS[1], ARGV[2], redis.call('pttl', KEYS[1]) < 0 and 'nx' or 'gt')`
-)
-
-// standbyLoad are clients of the source, with about 130 writes a second.
-type standbyLoad struct {
-	redis   *redis.Client
-	stop    func()
-	writers [2][]sent // the last write of each may lack its acknowledgement
-}
-
-func startStandbyLoad(t *testing.T, c *redis.Client) *standbyLoad {
-	l, clients := &standbyLoad{redis: c}, new(sync.WaitGroup)
-	running, cancel := context.WithCancel(t.Context())
-	l.stop = func() { cancel(); clients.Wait() }
-	t.Cleanup(l.stop)
-	repeat := func(pause time.Duration, log *[]sent, write func(ctx context.Context, i int) error) {
-		require.NoError(t, persist(running, func(ctx context.Context) error { return write(ctx, 0) }))
-		*log = append(*log, sent{})
-		clients.Go(func() {
-			for i := 1; backoff.Pause(running, pause); i++ {
-				w := sent{began: time.Now(), acknowledged: time.Now().AddDate(1, 0, 0)}
-				if persist(running, func(ctx context.Context) error { return write(ctx, i) }) == nil {
-					w.acknowledged = time.Now()
-				} else if running.Err() == nil {
-					t.Error("the source has taken no write for minutes")
-				}
-				*log = append(*log, w)
-			}
-		})
-	}
-	script := func(pause time.Duration, text string, keys []string, args ...any) {
-		repeat(pause, new([]sent), func(ctx context.Context, _ int) error {
-			return c.Eval(ctx, "do "+text+" end return 1", keys, args...).Err()
-		})
-	}
-	repeat(30*time.Millisecond, new([]sent), func(ctx context.Context, _ int) error {
-		_, err := c.TxPipelined(ctx, func(p redis.Pipeliner) error {
-			for _, amount := range []int64{7, -7} {
-				p.IncrBy(ctx, fmt.Sprint("live/bank/", rand.N(streamAccounts)), amount)
-			}
-			return nil
-		})
-		return err
-	})
-	script(100*time.Millisecond, renameScript, []string{"live/hash/a", "live/hash/b", "live/fields", "brief/list"}, streamFields, streamTTL.Milliseconds())
-	script(100*time.Millisecond, produceScript, []string{"live/jobs", "live/produced"}, standbyBacklog)
-	script(300*time.Millisecond, renewScript, []string{"live/lease"}, leaseElements, streamTTL.Milliseconds())
-	repeat(100*time.Millisecond, new([]sent), func(ctx context.Context, _ int) error {
-		return c.BLMove(ctx, "live/jobs", "live/done", "left", "right", time.Second).Err()
-	})
-	for w := range l.writers {
-		repeat(30*time.Millisecond, &l.writers[w], func(ctx context.Context, i int) error {
-			return c.Set(ctx, fmt.Sprint("live/writer/", w, "/", i%streamSlots), i, 0).Err()
-		})
-	}
-	return l
-}
-
 // extendLease renews the lease for longer than the test. In the standby, its head has expired whenever the lag was above its TTL.
-func (l *standbyLoad) extendLease(t *testing.T) {
+func (l *redisLoad) extendLease(t *testing.T) {
 	require.NoError(t, persist(t.Context(), func(ctx context.Context) error {
-		return l.redis.Eval(ctx, renewScript, []string{"live/lease"}, leaseElements, time.Hour.Milliseconds()).Err()
+		return l.redis.Eval(ctx, renewScript, []string{kept + "lease"}, leaseElements, time.Hour.Milliseconds()).Err()
 	}))
 }
 
 // readAt reads collections at the standby. Each must be absent or whole, and never count as damaged.
-func (l *standbyLoad) readAt(t *testing.T, c *redis.Client) (stop func()) {
+func (l *redisLoad) readAt(t *testing.T, c *redis.Client) (stop func()) {
 	running, cancel := context.WithCancel(t.Context())
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		for backoff.Pause(running, 50*time.Millisecond) {
-			for key, size := range map[string]int{"live/hash/a": streamFields, "live/hash/b": streamFields, "live/lease": leaseElements} {
+			for key, size := range map[string]int{kept + "hash/a": hashFields, kept + "hash/b": hashFields, kept + "lease": leaseElements} {
 				elements, err := c.HKeys(running, key).Result()
 				if size == leaseElements {
 					elements, err = c.LRange(running, key, 0, -1).Result()
@@ -241,45 +172,4 @@ func (l *standbyLoad) readAt(t *testing.T, c *redis.Client) (stop func()) {
 	stop = func() { cancel(); reader.Wait() }
 	t.Cleanup(stop)
 	return stop
-}
-
-// check demands the state of one moment: all writes that were acknowledged before from, and none that began after to.
-func (l *standbyLoad) check(t *testing.T, c *redis.Client, from, to time.Time) {
-	ctx, keys, total := t.Context(), &streamLoad{redis: c}, 0
-	for _, balance := range keys.numbers(t, "live/bank/", streamAccounts) {
-		total += balance
-	}
-	require.Zero(t, total, "the total of the bank")
-
-	newest, err := c.Get(ctx, "live/fields").Int()
-	require.NoError(t, err)
-	var want []string
-	for i := range streamFields {
-		want = append(want, fmt.Sprint(newest-i))
-	}
-	require.ElementsMatch(t, want, slices.Concat(c.HKeys(ctx, "live/hash/a").Val(), c.HKeys(ctx, "live/hash/b").Val()))
-	require.EqualValues(t, 1, c.Exists(ctx, "live/hash/a", "live/hash/b").Val())
-	require.Len(t, c.LRange(ctx, "live/lease", 0, -1).Val(), leaseElements)
-	require.Greater(t, c.TTL(ctx, "live/lease").Val(), time.Minute)
-
-	produced, err := c.Get(ctx, "live/produced").Int()
-	require.NoError(t, err)
-	jobs := slices.Concat(c.LRange(ctx, "live/done", 0, -1).Val(), c.LRange(ctx, "live/jobs", 0, -1).Val())
-	require.Len(t, jobs, produced)
-	for i, job := range jobs {
-		require.Equal(t, strconv.Itoa(i+1), strings.Fields(job)[0])
-	}
-
-	for w, writes := range l.writers {
-		slots := keys.numbers(t, fmt.Sprint("live/writer/", w, "/"), streamSlots)
-		count, want := slices.Max(slices.Collect(maps.Values(slots)))+1, map[int]int{}
-		for i := max(count-streamSlots, 0); i < count; i++ {
-			want[i%streamSlots] = i
-		}
-		require.Equal(t, want, slots, "writer %d", w)
-		acknowledged, _ := around(writes, from)
-		_, begun := around(writes, to)
-		require.GreaterOrEqual(t, count, acknowledged, "writes that were acknowledged before %s", from)
-		require.LessOrEqual(t, count, begun, "writes that began after %s", to)
-	}
 }

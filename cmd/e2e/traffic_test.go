@@ -258,16 +258,7 @@ func (tr *traffic) audit(t *testing.T) {
 	counts := tr.load.Counts()
 	t.Logf("%d keys read back in %v, none lost; the checked clients: %d writes acknowledged, %d of unknown outcome, errors %v %v",
 		len(tr.newest), rounded(time.Since(began)), counts.Acknowledged(), counts.Unknown(), counts.Errors, counts.Samples)
-	requireVerdicts(t, tr.load)
-}
-
-// requireVerdicts fails the test if a check of the load found a violation.
-func requireVerdicts(t *testing.T, load *faults.Load) {
-	t.Helper()
-	for _, v := range load.Verdicts() {
-		t.Logf("%s: %d of %d %s wrong", v.Check, v.Violations, v.Checked, v.Unit)
-		require.Zero(t, v.Violations, "%s: %v", v.Check, v.Findings)
-	}
+	require.NoError(t, violations(tr.load))
 }
 
 // failures returns the number of failed requests in a phase, with examples. It includes failures of the checked clients

@@ -201,7 +201,7 @@ func buildReleasedClient(t *testing.T) string {
 	main, err := filepath.Abs("testdata/released-client/main.go")
 	require.NoError(t, err)
 	program := filepath.Join(t.TempDir(), "released-client")
-	out, err := exec.Command("go", "build", "-C", source, "-trimpath", "-o", program, main).CombinedOutput()
+	out, err := exec.Command("go", "build", "-C", source, "-trimpath", withoutDWARF, "-o", program, main).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return program
 }
