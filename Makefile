@@ -2,7 +2,7 @@
 #
 #   make run      build, then start a whole cluster on this machine, with sample traffic
 #   make build    bin/kring
-#   make test     most tests, in 5 minutes    make test-all  the other tests
+#   make test     most tests, in 4 minutes    make test-all  the other tests
 #   make race    the concurrent packages under the race detector
 #   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
 #   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date, the dashboard's
@@ -38,11 +38,13 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 export GOFLAGS += -trimpath
 export CGO_ENABLED ?= 0
 
-# Budgets on 2 cores: 5 minutes for `make test`, and 25 for `make lint test test-all`.
+# Budgets on 2 cores, with warm build caches: 4 minutes for `make test`, and 18 for `.ci/run`.
 TEST_FLAGS  ?=
 TEST_TIMEOUT ?= 40m
 RACE_TIMEOUT ?= 30m
-RACE_PACKAGES ?= ./bench/... ./coordinator/... ./gateway/... ./node/... ./ring/... ./cmd/internal/... ./internal/...
+# The state machines start no goroutines, and the race detector makes their simulations ten times as slow.
+RACE_PACKAGES ?= $(filter-out %/ring %/node/replica %/coordinator/plan %/coordinator/internal/liveness, \
+	$(shell $(GO) list ./node/... ./coordinator/... ./gateway/... ./bench/... ./ring/... ./cmd/internal/... ./internal/...))
 BENCH       ?= .
 BENCH_FLAGS ?= -benchtime=1s -benchmem
 
@@ -67,12 +69,11 @@ FIRST ?= 1
 test: $(TOOLS)/gotestsum
 	@.ci/tests quick $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
 
-# The state machines and the simulator depend on no timing, so they get the CPU time that the other tests leave while they wait.
+# TEST_PART=all includes the tests of `make test`.
+TEST_PART ?= rest
+
 test-all: $(TOOLS)/gotestsum
-	@{ nice -n 19 .ci/tests pure $(TOOLS)/gotestsum -timeout 0 $(TEST_FLAGS) && \
-		nice -n 19 $(SIM) -timeout 0 -seeds 20000 -first 1000000; } >$(BIN)/pure.log 2>&1 & background=$$!; \
-		.ci/tests rest $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS); tests=$$?; \
-		wait $$background; pure=$$?; cat $(BIN)/pure.log; [ $$tests = 0 ] && [ $$pure = 0 ]
+	@.ci/tests $(TEST_PART) $(TOOLS)/gotestsum -timeout $(TEST_TIMEOUT) $(TEST_FLAGS)
 	cd $(PEERS) && $(GO) test -timeout $(TEST_TIMEOUT) $(TEST_FLAGS) ./...
 
 # No part of .ci/run, because it needs npm.

@@ -92,6 +92,7 @@ func (l *lossy) Write(b []byte) (int, error) {
 // must succeed, and every increment must be applied once.
 func TestDetour(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	f := startInProcess(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 32})
 	n2 := f.Topology().Of(local.Node)[1]
 	p := newPath(n2.Listen)

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -40,6 +41,12 @@ type devRun struct {
 // startDev runs kring dev with a free port and waits until it is ready.
 func startDev(t *testing.T, args ...string) *devRun {
 	t.Helper()
+	return startDevWith(t, nil, args...)
+}
+
+// startDevWith also sets environment variables.
+func startDevWith(t *testing.T, env []string, args ...string) *devRun {
+	t.Helper()
 	kring, err := binary()
 	require.NoError(t, err)
 	ports, err := freeport.Find(1)
@@ -49,7 +56,7 @@ func startDev(t *testing.T, args ...string) *devRun {
 	http := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
 	d := &devRun{
 		addr: "http://" + http, runtime: runtime, ready: make(chan struct{}), ended: make(chan struct{}),
-		env: append(os.Environ(), "XDG_RUNTIME_DIR="+runtime, "KRING_ADDR=http://"+http),
+		env: slices.Concat(os.Environ(), env, []string{"XDG_RUNTIME_DIR=" + runtime, "KRING_ADDR=http://" + http}),
 	}
 	d.cmd = exec.Command(kring, append([]string{"dev", "--http", http}, args...)...)
 	d.cmd.Env = d.env
@@ -280,11 +287,11 @@ func lineOf(t *testing.T, output, word string) string {
 
 func TestDevProcesses(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "cluster")
 	// The members must not inherit this setting from the process that starts them. Otherwise every node would open a
 	// gateway at this address.
-	t.Setenv("KRING_HTTP", "127.0.0.1:1")
-	d := startDev(t, "--processes", "--data", data)
+	d := startDevWith(t, []string{"KRING_HTTP=127.0.0.1:1"}, "--processes", "--data", data)
 	d.ok(t, "put", "greeting", "hello")
 	d.ok(t, "dev", "kill", "n2", "--data", data)
 	_, code := d.kring(t, nil, "dev", "kill", "n2", "--data", data)

@@ -132,6 +132,7 @@ func (f *fixture) gatewayShows(t *testing.T, line string) {
 // TestClientsThatLeave runs each case with and without TLS.
 func TestClientsThatLeave(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true})
 	signal := func(s syscall.Signal) { require.NoError(t, syscall.Kill(f.Handle("n1").Pid(), s)) }
 	defer signal(syscall.SIGCONT)

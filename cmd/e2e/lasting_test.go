@@ -110,6 +110,7 @@ func startFour(t *testing.T, i isolation) *breakable {
 // The following tests are cells of the simulation in coordinator/internal/liveness, with real processes. They keep its model true.
 
 func TestJobsBesideASidelinedNode(t *testing.T) {
+	t.Parallel()
 	b := startFour(t, isolation{})
 	b.befall(t, "sidelined")
 	sidelined := b.member(t, ill).Report.StandbyCopies
@@ -132,6 +133,7 @@ func TestJobsBesideASidelinedNode(t *testing.T) {
 }
 
 func TestJobsBesideAFullDisk(t *testing.T) {
+	t.Parallel()
 	b := startFour(t, isolation{smallDisks: possible(t, nil).smallDisks})
 	b.befall(t, "full-disk")
 	require.Zero(t, b.member(t, ill).Copies)

@@ -121,6 +121,7 @@ func (a *absence) lose(t *testing.T) rebuilt {
 // absent node.
 func TestAbsence(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	a := startAbsence(t, 4000, 1<<10, 128)
 	var short restarted
 	untilNotVoid(t, func(int) (void string) {
