@@ -24,14 +24,16 @@ const (
 	socketBufferBytes = 64 << 10
 )
 
-// Keepalive closes a silent connection after keepaliveEvery + keepaliveTimeout. Heartbeats and deadlines notice
+// Keepalive closes a silent connection after keepaliveEvery + KeepaliveTimeout. Heartbeats and deadlines notice
 // failures long before that. Keepalive ends connections that would otherwise hang forever. gRPC clients ping at most
 // every 10 s.
 const (
-	keepaliveEvery   = 10 * time.Second
-	keepaliveTimeout = 3 * time.Second
-	keepaliveLeast   = 5 * time.Second // a server treats more than one ping in this time as abuse
+	keepaliveEvery = 10 * time.Second
+	keepaliveLeast = 5 * time.Second // a server treats more than one ping in this time as abuse
 )
+
+// KeepaliveTimeout is how long a ping may stay unanswered. On Linux, it also limits how long sent data may stay unacknowledged.
+const KeepaliveTimeout = 3 * time.Second
 
 // The first attempts to reconnect follow quickly, since a restarted node is back within a second. Later ones are at
 // most reconnectMax apart.
@@ -53,7 +55,7 @@ func ServerOptions() []grpc.ServerOption {
 		grpc.WriteBufferSize(socketBufferBytes),
 		grpc.ReadBufferSize(socketBufferBytes),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveLeast, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveEvery, Timeout: keepaliveTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveEvery, Timeout: KeepaliveTimeout}),
 	}
 }
 
@@ -72,7 +74,7 @@ func DialOptions() []grpc.DialOption {
 		grpc.WithWriteBufferSize(socketBufferBytes),
 		grpc.WithReadBufferSize(socketBufferBytes),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
-			Time: keepaliveEvery, Timeout: keepaliveTimeout, PermitWithoutStream: true,
+			Time: keepaliveEvery, Timeout: KeepaliveTimeout, PermitWithoutStream: true,
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: reconnectBase, Multiplier: 1.6, Jitter: 0.2, MaxDelay: reconnectMax},

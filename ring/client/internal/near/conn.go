@@ -10,7 +10,7 @@ import (
 // else tells a large answer that is arriving from a silent node.
 func CountingDialer(received *atomic.Uint64) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+		conn, err := (&net.Dialer{Control: setUserTimeout}).DialContext(ctx, "tcp", address)
 		if err != nil {
 			return nil, err
 		}

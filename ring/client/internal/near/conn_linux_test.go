@@ -1,0 +1,60 @@
+package near
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/kringdb/kring/proto/codec"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// userTimeout returns the TCP_USER_TIMEOUT of a connection that gRPC has opened with dial, in milliseconds.
+func userTimeout(t *testing.T, dial func(context.Context, string) (net.Conn, error)) (millis int) {
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	server, served := grpc.NewServer(), make(chan error, 1)
+	go func() { served <- server.Serve(listener) }()
+	defer func() { server.Stop(); require.NoError(t, <-served) }()
+
+	var newest atomic.Pointer[net.Conn]
+	client, err := grpc.NewClient("passthrough:///"+listener.Addr().String(), append(codec.DialOptions(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			conn, err := dial(ctx, address)
+			newest.Store(&conn)
+			return conn, err
+		}))...)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, client.Close()) }()
+	_, err = kringv1.NewRelayServiceClient(client).Echo(t.Context(), &kringv1.EchoRequest{})
+	require.Equal(t, codes.Unimplemented, status.Code(err), err)
+
+	conn := *newest.Load()
+	if counting, ok := conn.(countingConn); ok {
+		conn = counting.Conn
+	}
+	raw, err := conn.(*net.TCPConn).SyscallConn()
+	require.NoError(t, err)
+	require.NoError(t, raw.Control(func(fd uintptr) { millis, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT) }))
+	require.NoError(t, err)
+	return millis
+}
+
+func TestCountingKeepsTheUserTimeout(t *testing.T) {
+	bare := userTimeout(t, func(ctx context.Context, address string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	})
+	require.Positive(t, bare)
+	var received atomic.Uint64
+	require.Equal(t, bare, userTimeout(t, CountingDialer(&received)))
+	require.Positive(t, received.Load())
+}
