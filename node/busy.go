@@ -84,7 +84,7 @@ func (n *Node) GetBusy(_ context.Context, req *kringv1.GetBusyRequest) (*kringv1
 		limit = int(min(req.GetLimit(), busyRows))
 	}
 	out := n.traffic.Meter.Report(limit, now)
-	out.Partitions, out.Gateways = n.partitionMeter.Report(limit, now).GetPartitions(), n.busyNotes.list(now)
+	out.Partitions, out.Gateways = n.meter.Busiest(limit), n.busyNotes.list(now)
 	for _, k := range out.GetKeys() {
 		if partitions := n.partitionCount(); partitions != 0 {
 			k.Partition = uint32(ring.PartitionOf(k.GetKey(), partitions))
@@ -101,10 +101,7 @@ func (s *session) observe(r *request) {
 	if r.response.NearRefusal != 0 {
 		return // the primary counts it
 	}
-	n.surveyor.CountRequest(req, bytes, n.partitionCount())
-	if weight := n.partitionMeter.Sample(bytes); weight > 0 {
-		n.partitionMeter.CountPartition(req.Partition, req.Key, writes, bytes, weight, time.Now())
-	}
+	n.meter.CountRequest(req, bytes)
 	if s.ofGateway && n.level() >= ring.BusyLevel {
 		return
 	}

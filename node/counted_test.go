@@ -10,6 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -22,8 +24,29 @@ var exempt = map[string][]string{
 	"every copy has this work, so no handover moves it": {"Exchange"},
 	"the budget of moves limits it":                     {"Snapshot", "ReadPage", "ReadLogs", "ReserveBytes", "GetDigest", "GetValue", "ReadRange"},
 	"an operator starts it, and it ends":                {"CountCopies", "GetUsage", "StartCheck", "GetCheck", "HoldWrites", "AwaitFence"},
-	"it reads no partition":                             {"GetBusy", "NoteBusy", "GetRecords", "GetAccess", "GetPositions", "Echo"},
+	"it reads no partition":                             {"GetBusy", "NoteBusy", "GetRecords", "GetAccess", "GetPositions", "Echo", "GetDiagnosis"},
 	"the node behind the relay counts it":               {"Connect"},
+}
+
+// ofCoordinators has the services that no node serves.
+var ofCoordinators = []protoreflect.Name{
+	"AccessService", "BackupControlService", "CoordinatorService", "CoordinatorsService", "FenceControlService", "OperationsService",
+}
+
+// callsOfNodes returns the ops and the methods of the protocol. It does not ask a node's server, because a member adds services to that.
+func callsOfNodes() []string {
+	calls := slices.DeleteFunc(slices.Collect(maps.Keys(kringv1.Op_value)), func(op string) bool { return op == "OP_UNSPECIFIED" })
+	protoregistry.GlobalFiles.RangeFilesByPackage("kring.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			if service := file.Services().Get(i); !slices.Contains(ofCoordinators, service.Name()) {
+				for k := range service.Methods().Len() {
+					calls = append(calls, string(service.Methods().Get(k).Name()))
+				}
+			}
+		}
+		return true
+	})
+	return calls
 }
 
 // loadOf returns what m has counted since the last call.
@@ -72,29 +95,34 @@ func readOldChanges(ctx context.Context, v *virtual, key []byte) error {
 	}
 }
 
+// Each call of REST, Redis's port, the Go client and the command line reaches a node through these calls. Each one must count exactly
+// once, and "kring busy" must still see it after a survey.
 func TestVirtualEveryCallIsCountedOrExempt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		v := unstartedVirtual(t)
-		var server *grpc.Server
-		v.configure = func(c *Config) { c.Services = func(s grpc.ServiceRegistrar) { server = s.(*grpc.Server) } }
 		v.startAll(1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
 		v.healthy()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		counted := countedCalls(ctx, v)
+		const times = 30 // enough to stand out
+		counted, m := countedCalls(ctx, v), v.members[0]
 		for _, name := range slices.Sorted(maps.Keys(counted)) {
-			v.loadOf(v.members[0])
-			require.NoError(t, counted[name](), name)
-			require.NotEmpty(t, v.loadOf(v.members[0]).GetLoads(), name)
-		}
-
-		calls := slices.DeleteFunc(slices.Collect(maps.Keys(kringv1.Op_value)), func(op string) bool { return op == "OP_UNSPECIFIED" })
-		for _, service := range server.GetServiceInfo() {
-			for _, method := range service.Methods {
-				calls = append(calls, method.Name)
+			v.pass(10 * time.Second)
+			v.loadOf(m)
+			require.Empty(t, busyPartitions(t, m), name)
+			for range times {
+				require.NoError(t, counted[name](), name)
 			}
+			require.Equal(t, []uint64{times}, v.loadOf(m).GetLoads(), name)
+			require.Len(t, busyPartitions(t, m), 1, name)
 		}
 		known := slices.AppendSeq(slices.Concat(slices.Collect(maps.Values(exempt))...), maps.Keys(counted))
-		require.ElementsMatch(t, known, calls, "count a new call in package survey, or name it as exempt")
+		require.ElementsMatch(t, known, callsOfNodes(), "count a new call in package meter, or name it as exempt")
 	})
+}
+
+func busyPartitions(t *testing.T, m *member) []*kringv1.GetBusyResponse_Busy {
+	busy, err := m.node.GetBusy(t.Context(), &kringv1.GetBusyRequest{})
+	require.NoError(t, err)
+	return busy.GetPartitions()
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/meter"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -44,19 +45,19 @@ type Node struct {
 
 	coordinators *client.Coordinators
 
-	inFlight       atomic.Int64
-	inFlightBytes  atomic.Int64
-	overload       overload
-	warmers        atomic.Int64  // goroutines of warm.go
-	reads, writes  atomic.Uint64 // passed to the protocol since the start
-	failures       atomic.Uint64 // requests that failed because of this node, since the start
-	waits          waits
-	directWaits    waits             // of Go clients, since the last heartbeat
-	traffic        *traffic.Observer // of Go clients
-	partitionMeter traffic.Meter
-	busyNotes      busyNotes
-	delays         delayReports
-	fullPeers      fullPeers
+	inFlight      atomic.Int64
+	inFlightBytes atomic.Int64
+	overload      overload
+	warmers       atomic.Int64  // goroutines of warm.go
+	reads, writes atomic.Uint64 // passed to the protocol since the start
+	failures      atomic.Uint64 // requests that failed because of this node, since the start
+	waits         waits
+	directWaits   waits             // of Go clients, since the last heartbeat
+	traffic       *traffic.Observer // of Go clients
+	meter         *meter.Meter      // of partitions
+	busyNotes     busyNotes
+	delays        delayReports
+	fullPeers     fullPeers
 
 	cluster    atomic.Pointer[string] // ID of the cluster that has accepted this node; nil: none yet
 	minVersion uint64                 // partition maps of lower versions lack this start of the node; guarded by taking
@@ -247,6 +248,7 @@ func (n *Node) Run(ctx context.Context) error {
 	run(n.frozen.Run)
 	forever(n.checker.Run)
 	forever(n.repairer.Run)
+	forever(n.meter.Run)
 	forever(n.surveyor.Run)
 	run(n.takePart)
 

@@ -90,7 +90,7 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		return &kringv1.ScanResponse{Refused: refused}, nil
 	}
 	resp := scanResponse(&found, req.GetValues())
-	n.surveyor.CountScan(partitions, resp, n.partitionCount())
+	n.meter.CountScan(partitions, resp)
 	n.leaveOut(resp, refused)
 	if req.GetWantCommitted() {
 		resp.Committed = committed

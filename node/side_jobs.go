@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/meter"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -29,8 +30,9 @@ func (n *Node) createSideJobs() {
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
+	n.meter = meter.New(n.partitionCount)
 	n.surveyor = newSurveyor(n)
-	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.surveyor.CountChanges}
+	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.meter.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
 		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
@@ -80,7 +82,7 @@ func (n *Node) chargePaced(bytes int) {
 func newSurveyor(n *Node) *survey.Surveyor {
 	measurer, _ := n.cfg.Store.(store.Measurer)
 	return survey.New(survey.Config{
-		Store: measurer, Log: n.log, Answered: func() { wake(n.beat) },
+		Store: measurer, Load: n.meter, Log: n.log, Answered: func() { wake(n.beat) },
 		Primaries: func() (ids []ring.PartitionID) {
 			t, self := n.table.Load(), n.self()
 			for i := 0; t != nil && i < len(t.Partitions); i++ {
@@ -89,12 +91,6 @@ func newSurveyor(n *Node) *survey.Surveyor {
 				}
 			}
 			return ids
-		},
-		BusyKeys: func() (keys []*kringv1.HeavyKey) {
-			for _, row := range n.partitionMeter.Keys(time.Now()) {
-				keys = append(keys, &kringv1.HeavyKey{Partition: uint32(ring.PartitionOf(row.GetKey(), max(n.partitionCount(), 1))), Key: row.GetKey()})
-			}
-			return keys
 		},
 		LargestKey: n.usage.LargestKey,
 	})

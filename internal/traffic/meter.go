@@ -2,8 +2,8 @@ package traffic
 
 import (
 	"bytes"
-	"encoding/binary"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,11 +32,10 @@ const (
 	firstPrefixes
 	secondPrefixes
 	keys
-	partitions
 	kinds
 )
 
-// Meter estimates which clients, prefixes, keys and partitions cause the most load. It counts all requests while they are few,
+// Meter estimates which clients, prefixes and keys cause the most load. It counts all requests while they are few,
 // and otherwise a random sample. Its memory is constant. The zero Meter is ready.
 type Meter struct {
 	skips atomic.Uint32 // requests that are not counted for each one that is
@@ -100,13 +99,11 @@ func (m *Meter) Count(r *Request, writes bool, bytes int, weight float64, now ti
 	}
 }
 
-// CountPartition is Count for a meter of partitions.
-func (m *Meter) CountPartition(partition uint32, key []byte, writes bool, bytes int, weight float64, now time.Time) {
+// CountKey is Count for a meter that only ranks keys.
+func (m *Meter) CountKey(key []byte, bytes int, weight float64, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p, a := m.take(bytes, weight, now), amountOf(writes, weight, weight*float64(bytes))
-	p.add(partitions, binary.BigEndian.AppendUint32(nil, partition), a)
-	p.add(keys, key, a)
+	m.take(bytes, weight, now).add(keys, key, amount{reads: weight, bytes: weight * float64(bytes)})
 }
 
 // Keys returns the keys that the meter knows, the busiest first.
@@ -177,16 +174,20 @@ func (m *Meter) Report(limit int, now time.Time) *kringv1.GetBusyResponse {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	out := &kringv1.GetBusyResponse{
-		Clients:    Busiest(m.rows(clients, leastRate, 0, now), limit),
-		Prefixes:   Busiest(append(m.rows(firstPrefixes, leastRate, 0, now), m.rows(secondPrefixes, leastHot, leastShare, now)...), limit),
-		Keys:       Busiest(m.rows(keys, leastHot, leastShare, now), limit),
-		Partitions: Busiest(m.rows(partitions, leastHot, leastShare, now), limit),
+	return &kringv1.GetBusyResponse{
+		Clients:  Busiest(m.rows(clients, leastRate, 0, now), limit),
+		Prefixes: Busiest(append(m.rows(firstPrefixes, leastRate, 0, now), m.rows(secondPrefixes, leastHot, leastShare, now)...), limit),
+		Keys:     Busiest(m.rows(keys, leastHot, leastShare, now), limit),
 	}
-	for _, p := range out.Partitions {
-		p.Partition, p.Key = binary.BigEndian.Uint32(p.Key), nil
+}
+
+// StandingOut removes the rows that do not stand out among them all, by the same bounds that Report has for keys.
+func StandingOut(rows []*Row) []*Row {
+	all := 0.0
+	for _, r := range rows {
+		all += Load(r)
 	}
-	return out
+	return slices.DeleteFunc(rows, func(r *Row) bool { return Load(r) < max(leastHot, leastShare*all) })
 }
 
 // rows returns the rates of the names that have at least this load a second, and this share of the load.

@@ -90,15 +90,11 @@ func TestMeterCountsFewRequestsExactly(t *testing.T) {
 	require.Equal(t, "token shop", m.BusiestClient(now))
 }
 
-func TestMeterOfPartitions(t *testing.T) {
+func TestMeterOfKeys(t *testing.T) {
 	var m Meter
 	for i := range 3000 {
-		m.CountPartition(uint32(max(7, i*(i%2))), fmt.Append(nil, i%2*i), true, 0, 1, start.Add(time.Duration(i)*time.Millisecond))
+		m.CountKey(fmt.Append(nil, i%2*i), 0, 1, start.Add(time.Duration(i)*time.Millisecond))
 	}
-	rows := m.Report(20, start.Add(3*time.Second)).GetPartitions()
-	require.Len(t, rows, 1)
-	require.Equal(t, uint32(7), rows[0].GetPartition())
-	require.InEpsilon(t, 500, rows[0].GetWritesPerSecond(), 0.01)
 	require.Equal(t, "0", string(m.Keys(start.Add(3 * time.Second))[0].GetKey()))
 }
 

@@ -21,17 +21,13 @@ func Busy(table *ring.Table, answers []client.NodeBusy, listed int) api.Busy {
 		Clients: []api.BusyClient{}, Prefixes: []api.BusyPrefix{}, Partitions: []api.BusyPartition{}, Keys: []api.BusyKey{}, Silent: []api.Silent{},
 	}
 	var members []*kringv1.GetBusyResponse
-	var partitions []*traffic.Row
-	counter, gateways := map[*traffic.Row]ring.NodeID{}, map[string]*kringv1.GetBusyResponse_Gateway{}
+	gateways := map[string]*kringv1.GetBusyResponse_Gateway{}
 	for _, a := range answers {
 		if a.Err != nil {
 			v.Silent = append(v.Silent, api.Silent{Node: string(a.Node), Error: a.Err.Error()})
 			continue
 		}
 		members = append(members, a.Busy)
-		for _, p := range a.Busy.GetPartitions() {
-			partitions, counter[p] = append(partitions, p), a.Node
-		}
 		for _, g := range a.Busy.GetGateways() { // a gateway that has changed its node is known at two
 			if known := gateways[g.GetId()]; known == nil || g.GetAgeMillis() < known.GetAgeMillis() {
 				gateways[g.GetId()] = g
@@ -49,30 +45,62 @@ func Busy(table *ring.Table, answers []client.NodeBusy, listed int) api.Busy {
 		p.Prefix, p.PrefixBase64 = textOrBase64(r.GetKey())
 		v.Prefixes = append(v.Prefixes, p)
 	}
-	partitions = traffic.Busiest(partitions, len(partitions))
+	partitions, nodeOf := busyCopies(table, answers)
 	for _, r := range sumOf(members, (*kringv1.GetBusyResponse).GetKeys, listed) {
 		r.Partition = uint32(ring.PartitionOf(r.GetKey(), uint32(len(table.Partitions))))
 		node := onlyAnswerer(table, r)
 		if at := slices.IndexFunc(partitions, func(p *traffic.Row) bool { return p.GetPartition() == r.GetPartition() }); at >= 0 && node == "" {
-			node = counter[partitions[at]]
+			node = nodeOf[partitions[at]]
 		}
 		k := api.BusyKey{BusyPartition: busyPartition(node, r)}
 		k.Key, k.KeyBase64 = textOrBase64(r.GetKey())
 		v.Keys = append(v.Keys, k)
 	}
 	for _, r := range partitions[:min(len(partitions), listed)] {
-		v.Partitions = append(v.Partitions, busyPartition(counter[r], r))
+		v.Partitions = append(v.Partitions, busyPartition(nodeOf[r], r))
 	}
 	return v
 }
 
-// onlyAnswerer returns the primary of a key if near reads cannot be most of its load. Otherwise only the nodes know who answers.
-func onlyAnswerer(table *ring.Table, key *traffic.Row) ring.NodeID {
+// busyCopies returns a row for each busy copy, the busiest first, and the node of each row. The node that receives a transaction counts
+// all its keys, but their primaries do the work. So a row stays with the node that has counted it only if it may be near reads.
+func busyCopies(table *ring.Table, answers []client.NodeBusy) ([]*traffic.Row, map[*traffic.Row]ring.NodeID) {
+	type place struct {
+		partition uint32
+		node      ring.NodeID
+	}
+	var rows []*traffic.Row
+	sums, nodeOf := map[place]*traffic.Row{}, map[*traffic.Row]ring.NodeID{}
+	for _, a := range answers {
+		counted := func(r ring.Replica) bool { return r.Node == a.Node }
+		for _, r := range a.Busy.GetPartitions() {
+			at, p := place{r.GetPartition(), a.Node}, table.Partition(ring.PartitionID(r.GetPartition()))
+			if p != nil && (onlyAnswerer(table, r) != "" || !slices.ContainsFunc(p.InSync, counted)) {
+				at.node = p.Primary.Node
+			}
+			if sums[at] == nil {
+				sums[at] = &traffic.Row{Partition: at.partition}
+				rows, nodeOf[sums[at]] = append(rows, sums[at]), at.node
+			}
+			addRates(sums[at], r)
+		}
+	}
+	return traffic.Busiest(rows, len(rows)), nodeOf
+}
+
+func addRates(sum, r *traffic.Row) {
+	sum.ReadsPerSecond += r.GetReadsPerSecond()
+	sum.WritesPerSecond += r.GetWritesPerSecond()
+	sum.BytesPerSecond += r.GetBytesPerSecond()
+}
+
+// onlyAnswerer returns the primary of a row if near reads cannot be most of its load. Otherwise only the nodes know who answers.
+func onlyAnswerer(table *ring.Table, r *traffic.Row) ring.NodeID {
 	zoned := slices.ContainsFunc(table.Members, func(m ring.Member) bool { zone, _ := ring.SplitZone(m.Zone); return zone != "" })
-	if zoned && key.GetReadsPerSecond() > key.GetWritesPerSecond() {
+	if zoned && r.GetReadsPerSecond() > r.GetWritesPerSecond() {
 		return ""
 	}
-	return table.Partitions[key.GetPartition()].Primary.Node
+	return table.Partitions[r.GetPartition()].Primary.Node
 }
 
 // sumOf adds up the rows with the same name, and returns the busiest. It leaves out the pages of collections.
@@ -83,11 +111,11 @@ func sumOf(members []*kringv1.GetBusyResponse, rows func(*kringv1.GetBusyRespons
 			if tree.UserKey(r.GetKey(), nil) == nil {
 				continue
 			}
-			s := sums[string(r.GetKey())]
-			sums[string(r.GetKey())] = &traffic.Row{
-				Key: r.GetKey(), ReadsPerSecond: s.GetReadsPerSecond() + r.GetReadsPerSecond(),
-				WritesPerSecond: s.GetWritesPerSecond() + r.GetWritesPerSecond(), BytesPerSecond: s.GetBytesPerSecond() + r.GetBytesPerSecond(),
+			name := string(r.GetKey())
+			if sums[name] == nil {
+				sums[name] = &traffic.Row{Key: r.GetKey()}
 			}
+			addRates(sums[name], r)
 		}
 	}
 	return traffic.Busiest(slices.Collect(maps.Values(sums)), listed)

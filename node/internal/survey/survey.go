@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/internal/meter"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -43,8 +44,8 @@ const (
 type Config struct {
 	Store      store.Measurer // nil: the node reports nothing
 	Log        *slog.Logger
-	Primaries  func() []ring.PartitionID  // sorted
-	BusyKeys   func() []*kringv1.HeavyKey // the busiest first
+	Primaries  func() []ring.PartitionID // sorted
+	Load       *meter.Meter
 	LargestKey func(context.Context, ring.PartitionID) ([]byte, error)
 	Answered   func() // called when Report has a new answer
 }
@@ -56,31 +57,10 @@ type Surveyor struct {
 	wanted atomic.Pointer[request]
 	result atomic.Pointer[kringv1.CopySizes]
 
-	// The load of each copy since the last answer: what follows the primary, and near reads.
-	loads, near counters
-
 	// Only Run uses these.
 	sizes     map[ring.PartitionID]*size
 	turnBegan time.Time
-}
-
-type counters [ring.MaxPartitions]atomic.Uint32
-
-func (c *counters) add(partition, load uint32) {
-	if partition < ring.MaxPartitions {
-		c[partition].Add(load)
-	}
-}
-
-// take returns the counts that are not 0, resets them, and adds them to sums.
-func (c *counters) take(sums map[uint32]uint64) (partitions []uint32, loads []uint64) {
-	for id := range uint32(len(c)) {
-		if c[id].Load() > 0 {
-			load := uint64(c[id].Swap(0))
-			partitions, loads, sums[id] = append(partitions, id), append(loads, load), sums[id]+load
-		}
-	}
-	return partitions, loads
+	reported  meter.Counts // at the last answer
 }
 
 type request struct {
@@ -255,11 +235,19 @@ func (s *Surveyor) answer(wanted *request) {
 
 // addLoads adds the load since the last answer, and the busiest keys of the busiest partitions.
 func (s *Surveyor) addLoads(out *kringv1.CopySizes) {
-	loads := map[uint32]uint64{}
-	out.LoadedPartitions, out.Loads = s.loads.take(loads)
-	out.NearPartitions, out.NearLoads = s.near.take(loads)
+	counts, loads := s.cfg.Load.Read(), map[uint32]uint64{}
+	for i, c := range counts.Since(s.reported) {
+		id := uint32(i)
+		if c.Primary > 0 {
+			out.LoadedPartitions, out.Loads, loads[id] = append(out.LoadedPartitions, id), append(out.Loads, c.Primary), c.Primary
+		}
+		if c.Near > 0 {
+			out.NearPartitions, out.NearLoads, loads[id] = append(out.NearPartitions, id), append(out.NearLoads, c.Near), c.Primary+c.Near
+		}
+	}
+	s.reported = counts
 	busiest := slices.SortedFunc(maps.Keys(loads), func(a, b uint32) int { return cmp.Compare(loads[b], loads[a]) })
-	keys := s.cfg.BusyKeys()
+	keys := s.cfg.Load.Keys()
 	for _, id := range busiest[:min(len(busiest), busiestKeys)] {
 		if at := slices.IndexFunc(keys, func(k *kringv1.HeavyKey) bool { return k.GetPartition() == id }); at >= 0 {
 			out.BusiestKeys = append(out.BusiestKeys, heavyKey(id, keys[at].GetKey()))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/node/internal/meter"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -57,9 +58,7 @@ func start(t *testing.T) *node {
 	}
 	n.Surveyor = New(Config{
 		Store: n, Log: slog.New(slog.DiscardHandler), Primaries: func() []ring.PartitionID { return ids }, Answered: func() { n.answered <- struct{}{} },
-		BusyKeys: func() []*kringv1.HeavyKey {
-			return []*kringv1.HeavyKey{{Partition: 7, Key: []byte("hot")}, {Partition: 7, Key: []byte("warm")}}
-		},
+		Load:       meter.New(func() uint32 { return uint32(len(ids)) }),
 		LargestKey: func(context.Context, ring.PartitionID) ([]byte, error) { return []byte("queue"), nil },
 	})
 	go n.Run(t.Context())
@@ -124,30 +123,18 @@ func TestSlowOrDamagedPartitionsDelayNoAnswer(t *testing.T) {
 func TestEachRequestIsReportedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := start(t)
-		n.CountRequest(&kringv1.Request{Partition: 7}, 32<<10, 50)
-		n.CountRequest(&kringv1.Request{Partition: 7}, 10, 50)
-		n.CountRequest(&kringv1.Request{Partition: 8, Near: true}, 10, 50)
-		n.CountRequest(&kringv1.Request{Partition: 8, InZone: true}, 10, 50)
-		n.CountRequest(&kringv1.Request{Partition: ring.MaxPartitions}, 10, 50)
+		hot := uint32(ring.PartitionOf([]byte("hot"), 50))
+		n.cfg.Load.CountRequest(&kringv1.Request{Partition: hot, Key: []byte("hot")}, 32<<10)
+		n.cfg.Load.CountRequest(&kringv1.Request{Partition: hot, Key: []byte("{hot}warm")}, 10)
+		n.cfg.Load.CountRequest(&kringv1.Request{Partition: 8, Near: true}, 10)
+		n.cfg.Load.CountRequest(&kringv1.Request{Partition: 8, InZone: true}, 10)
+		n.cfg.Load.CountRequest(&kringv1.Request{Partition: ring.MaxPartitions}, 10)
 		answer := n.survey(true)
-		require.Equal(t, []uint32{7}, answer.GetLoadedPartitions())
+		require.Equal(t, []uint32{hot}, answer.GetLoadedPartitions())
 		require.Equal(t, []uint64{4}, answer.GetLoads())
 		require.Equal(t, []uint32{8}, answer.GetNearPartitions())
 		require.Equal(t, []uint64{2}, answer.GetNearLoads())
 		require.Equal(t, "hot", string(answer.GetBusiestKeys()[0].GetKey()))
 		require.Empty(t, n.survey(true).GetLoads())
 	})
-}
-
-func TestKeysOfATransactionCountForTheirPartitions(t *testing.T) {
-	s, want := New(Config{}), map[uint32]uint64{}
-	req := &kringv1.Request{Partition: uint32(ring.PartitionOf([]byte("a"), 50))}
-	for _, key := range []string{"a", "b", "c", "{c}2"} {
-		req.Parts = append(req.Parts, &kringv1.Request_Part{Key: []byte(key)})
-		want[uint32(ring.PartitionOf([]byte(key), 50))]++
-	}
-	s.CountRequest(req, 100, 50)
-	got := map[uint32]uint64{}
-	s.loads.take(got)
-	require.Equal(t, want, got)
 }
