@@ -11,10 +11,12 @@ import (
 )
 
 // fiveNodes returns a new cluster with nodes n1 to n5.
-func fiveNodes(t *testing.T, partitions uint32) *ring.Table {
+func fiveNodes(t *testing.T, partitions uint32) *ring.Table { return formedTable(t, 5, partitions) }
+
+func formedTable(t *testing.T, nodes int, partitions uint32) *ring.Table {
 	t.Helper()
 	table := &ring.Table{Version: 1, Settings: ring.Settings{ClusterID: "k", Partitions: partitions, Replicas: 3, MinInSync: 2}}
-	for i := range 5 {
+	for i := range nodes {
 		table.Members = append(table.Members, ring.Member{
 			Node: ring.NodeID(fmt.Sprintf("n%d", i+1)), Store: 100, Boot: 1, Address: "x", Weight: 100, State: ring.MemberUp,
 		})

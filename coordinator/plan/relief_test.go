@@ -25,11 +25,11 @@ func firstMoves(t *testing.T, in *Input) (*Plan, map[ring.PartitionID]ring.Repli
 
 // Six nodes join three, so that one plan cannot fill them all.
 func TestAllJoinersWorkFromTheStart(t *testing.T) {
-	w := newWorld(t, 1, ring.Settings{ClusterID: "k", Partitions: 64, Replicas: 3, MinInSync: 2}, []string{""}, 3)
-	for range 6 {
-		w.set(w.newMember())
+	table := formedTable(t, 3, 64)
+	for _, id := range []ring.NodeID{"n4", "n5", "n6", "n7", "n8", "n9"} {
+		table = joined(table, id)
 	}
-	m, begun := firstMoves(t, w.input())
+	m, begun := firstMoves(t, inputOf(table, viewOf(table, Healthy), nil))
 	for _, n := range m.nodes[3:] {
 		require.InDelta(t, 64.0/6, n.Copies, 4, n.Node)
 	}

@@ -3,11 +3,10 @@ package liveness
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/kringdb/kring/coordinator/plan"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/ringpb"
 )
 
 // serves reports whether p takes writes.
@@ -47,23 +46,21 @@ func (w *world) able() (count int) {
 	return count
 }
 
-// checkChange verifies that a change of the planner keeps the copies and the zones, and fills no disk.
-func (w *world) checkChange(c *kringv1.ChangePartitionCommand) {
-	next := ringpb.ToPartition(c.GetDesired())
-	p := &w.table().Partitions[next.ID]
-	before, after := w.whole(p), w.whole(&next)
+// checkCopies verifies that a change of the planner keeps the copies and the zones, and fills no disk.
+func (w *world) checkCopies(p, next *ring.Partition, why string) {
+	before, after := w.whole(p), w.whole(next)
 	if len(after) < min(len(before), w.replicas) {
-		w.bad("%s keeps %d copies: %s", describe(p), len(after), c.GetReason())
+		w.bad("%s keeps %d copies: %s", describe(p), len(after), why)
 	}
 	staying := func(p *ring.Partition) []ring.Replica {
 		return plan.Filter(w.whole(p), func(r ring.Replica) bool { return w.table().Member(r.Node).State != ring.MemberDraining })
 	}
 	if zones := w.zonesOf(after); zones < min(w.zonesOf(staying(p)), w.replicas) {
-		w.bad("%s keeps %d zones: %s", describe(p), zones, c.GetReason())
+		w.bad("%s keeps %d zones: %s", describe(p), zones, why)
 	}
 	for _, r := range plan.Without(next.Joining, p.Joining...) {
 		if n := w.node(r.Node); w.free(n) < fullBytes {
-			w.bad("%s gets a copy on the full disk of %s: %s", describe(p), r.Node, c.GetReason())
+			w.bad("%s gets a copy on the full disk of %s: %s", describe(p), r.Node, why)
 		}
 	}
 }
@@ -71,7 +68,7 @@ func (w *world) checkChange(c *kringv1.ChangePartitionCommand) {
 // checkRest verifies a world that has come to rest.
 func (w *world) checkRest() {
 	able := w.able()
-	for i := range partitions {
+	for i := range w.sizes {
 		p := &w.table().Partitions[i]
 		if !slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return w.live(r) != nil }) {
 			continue
@@ -88,7 +85,7 @@ func (w *world) checkRest() {
 	w.checkStrays()
 	before := w.index
 	w.newLeader()
-	for range 10 {
+	for range 5 * time.Second / w.tick {
 		w.step()
 	}
 	if w.index != before {

@@ -1,4 +1,6 @@
-// Package liveness has only tests. They simulate clusters in which the conditions of nodes last: a dead node stays dead, and
+// Package liveness has only tests. They are the one simulation of the planner.
+//
+// In most worlds, the conditions of nodes last: a dead node stays dead, and
 // a full disk stays full. A test that heals every fault first cannot see two protections that wait for each other.
 //
 // The coordinators' state, the planner, the failover and the rules of package spare are the real ones. Disks, links and the
@@ -11,8 +13,12 @@
 //
 // With skewed sizes and loads, the nodes must also reach their shares, within bounds on handovers and moved bytes.
 //
-// Every change of the planner must also keep the number of copies and of zones.
+// Every change of the planner must also keep the number of copies and of zones, and obey the operator's limits and pauses.
+//
+// Fine worlds have up to 1,024 partitions. They check the shares of the nodes, and that few copies move. Those with capacity also limit the
+// time and the links of nodes, and check what clients see.
 //
 //	go test ./coordinator/internal/liveness -run 'TestEveryPair'
 //	go test ./coordinator/internal/liveness -run 'TestRandomWorlds' -worlds 10000
+//	go test ./coordinator/internal/liveness -run 'TestPlanner' -worlds 800
 package liveness

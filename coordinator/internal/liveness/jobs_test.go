@@ -43,11 +43,12 @@ func (n *node) well() bool {
 }
 
 func (w *world) heal(n *node) {
-	w.note("%s is healed", n.id)
+	w.happened("%s is healed", n.id)
 	n.slow, n.lags, n.skewed, n.damaged, n.disk, n.wavers = false, false, false, false, largeDisk, 0
 	if !n.runs {
 		w.start(n)
 	}
+	n.stopped = false
 }
 
 // job is the work of an operator. The first nodes have the conditions.
@@ -68,7 +69,7 @@ var jobs = []job{
 	{"weight", func(w *world) { w.operate(state.OpWeight, w.last(), &kringv1.Operation{Weight: 200}) }},
 	{"more copies", func(w *world) { w.setReplicas(w.replicas + 1) }},
 	{"fewer copies", func(w *world) { w.setReplicas(max(w.replicas-1, w.minInSync)) }},
-	{"new disk", (*world).newDisk},
+	{"new disk", func(w *world) { w.newDisk(w.last()) }},
 	{"rolling restart", (*world).restartAll},
 	{"check", (*world).checkData},
 	{"preferred zone", (*world).preferZone},
@@ -161,10 +162,10 @@ func (w *world) zonesHold() bool {
 	})
 }
 
-// newDisk starts the last node with an empty disk.
-func (w *world) newDisk() {
-	n, self := w.last(), w.last().replica()
-	for i := range partitions {
+// newDisk starts n with an empty disk.
+func (w *world) newDisk(n *node) {
+	self := n.replica()
+	for i := range w.sizes {
 		if p := &w.table().Partitions[i]; p.IsInSync(self) && !slices.ContainsFunc(p.InSync, func(r ring.Replica) bool { return r != self && w.live(r) != nil }) {
 			return // the coordinators would refuse the disk
 		}
@@ -172,7 +173,8 @@ func (w *world) newDisk() {
 	n.runs = false
 	w.step()
 	w.index++
-	n.store, n.copies = w.index, [partitions]diskCopy{}
+	n.store, n.copies = w.index, make([]diskCopy, len(w.sizes))
+	w.happened("%s has an empty disk", n.id)
 	w.start(n)
 }
 
@@ -205,7 +207,7 @@ func (w *world) restartAll() {
 // checkData verifies that a background check reads every copy that follows the writes.
 func (w *world) checkData() {
 	w.rest()
-	for i := range partitions {
+	for i := range w.sizes {
 		p := &w.table().Partitions[i]
 		for _, r := range w.whole(p) {
 			if w.node(r.Node).disk == largeDisk && !w.table().HasCopy(p, r) {

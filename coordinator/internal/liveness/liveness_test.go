@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	worlds     = flag.Int("worlds", 100, "how many worlds TestRandomWorlds tries")
+	worlds     = flag.Int("worlds", 100, "how many worlds TestRandomWorlds tries; the tests of the planner try an eighth")
 	firstWorld = flag.Uint64("first", 0, "the seed of the first one")
 	verbose    = flag.Bool("changes", false, "log every change of a partition in a world that fails")
 )
@@ -50,12 +50,18 @@ func cell(t *testing.T, s shape, j job, atOnce bool, ills ...befall) {
 	})
 }
 
-// end lets the world come to rest, checks it, and fails t with its last events.
+// end lets the world come to rest, and checks it.
 func (w *world) end(t *testing.T) {
 	w.rest()
 	if len(w.wrong) == 0 {
 		w.checkRest()
 	}
+	w.verify(t)
+}
+
+// verify fails t with the last events if a check has failed.
+func (w *world) verify(t *testing.T) {
+	t.Helper()
 	if len(w.wrong) > 0 {
 		require.Fail(t, w.wrong[0], strings.Join(w.log[max(len(w.log)-200, 0):], "\n"))
 	}

@@ -30,6 +30,7 @@ const (
 type node struct {
 	id          ring.NodeID
 	zone        string
+	weight      uint32
 	store, boot uint64
 
 	runs, stopped         bool // stopped: cleanly
@@ -37,10 +38,10 @@ type node struct {
 	lags                  bool  // it is too slow to follow as a sidelined copy
 	disk                  int64 // bytes that other programs leave
 	wavers                int64 // bytes that another program takes and returns every 3 s
-	copies                [partitions]diskCopy
+	copies                []diskCopy
 
 	heard plan.Disk
-	sizes *[partitions]int64 // of the world
+	sizes []int64 // of the world
 }
 
 // diskCopy is what a node stores of one partition.
@@ -67,6 +68,10 @@ func (w *world) live(r ring.Replica) *node {
 	return nil
 }
 
+func (w *world) living(set []ring.Replica) []ring.Replica {
+	return plan.Filter(set, func(r ring.Replica) bool { return w.live(r) != nil })
+}
+
 func (n *node) replica() ring.Replica { return ring.Replica{Node: n.id, Store: ring.StoreID(n.store)} }
 
 func (n *node) used() (bytes int64) {
@@ -82,7 +87,10 @@ func (w *world) free(n *node) int64 { return max(n.disk-n.used()-w.now.Unix()/3%
 
 func (w *world) addNode() *node {
 	w.index++
-	n := &node{id: ring.NodeID(fmt.Sprintf("n%d", w.named()+1)), store: w.index, disk: largeDisk, sizes: &w.sizes}
+	n := &node{
+		id: ring.NodeID(fmt.Sprintf("n%d", w.named()+1)), store: w.index, weight: ring.DefaultWeight,
+		disk: largeDisk, sizes: w.sizes, copies: make([]diskCopy, len(w.sizes)),
+	}
 	if len(w.zones) > 0 {
 		n.zone = w.zones[w.named()%len(w.zones)]
 	}
@@ -106,7 +114,7 @@ func (w *world) named() (highest int) {
 func (w *world) start(n *node) {
 	n.boot++
 	cmd := statetest.RegisterCommand("", &kringv1.Member{
-		NodeId: string(n.id), StoreId: n.store, BootCount: n.boot, Address: "x", Zone: n.zone, Weight: ring.DefaultWeight,
+		NodeId: string(n.id), StoreId: n.store, BootCount: n.boot, Address: "x", Zone: n.zone, Weight: n.weight,
 	})
 	cmd.GetRegister().StartsJoin, cmd.GetRegister().MayReplace = true, true
 	if err := w.apply(cmd).Err; err != nil {
@@ -118,7 +126,7 @@ func (w *world) start(n *node) {
 
 // stop stops n cleanly: it hands over, and leaves the in-sync sets that can shrink.
 func (w *world) stop(n *node) {
-	for i := range partitions {
+	for i := range w.sizes {
 		p := w.table().Partitions[i].Clone()
 		if p.Primary == n.replica() {
 			if heir := w.heir(&p, func(*ring.Member) bool { return true }); !heir.IsZero() {
@@ -130,6 +138,7 @@ func (w *world) stop(n *node) {
 		}
 		w.ask(&p, string(n.id)+" stops")
 	}
+	w.decideAsked()
 	n.runs, n.stopped = false, true
 }
 
@@ -140,11 +149,17 @@ func demote(p *ring.Partition, r ring.Replica) {
 	}
 }
 
-// ask decides p if it differs from the partition map.
+// ask requests p if it differs from the partition map.
 func (w *world) ask(p *ring.Partition, why string) {
 	if !p.Equal(&w.table().Partitions[p.ID]) {
-		w.decide(&kringv1.ChangePartitionCommand{ExpectedEpoch: uint64(p.Epoch), Desired: ringpb.FromPartition(p), Reason: why})
+		w.asked = append(w.asked, &kringv1.ChangePartitionCommand{ExpectedEpoch: uint64(p.Epoch), Desired: ringpb.FromPartition(p), Reason: why})
 	}
+}
+
+// decideAsked decides the nodes' requests together, as the leader does.
+func (w *world) decideAsked() {
+	w.decide(w.asked...)
+	w.asked = nil
 }
 
 func (w *world) runNodes() {
@@ -155,21 +170,40 @@ func (w *world) runNodes() {
 		for _, h := range w.handovers.Of(n.replica()) {
 			p := w.table().Partitions[h.GetPartition()].Clone()
 			if to := ringpb.ToReplica(h.GetTo()); uint64(p.Epoch) == h.GetEpoch() && w.live(to) != nil {
+				w.handing[p.ID]++
+				if w.handing[p.ID] <= w.handoverSteps {
+					continue
+				}
+				delete(w.handing, p.ID)
 				p.Primary = to
 				w.ask(&p, "planned handover")
 				w.handedOver++
 			}
 		}
 	}
-	for i := range partitions {
+	w.decideAsked()
+	if w.capacity != nil {
+		w.capacity.run()
+	}
+	var fit []ring.StoreID
+	for _, n := range w.nodes {
+		if n.runs && !w.table().Member(n.id).Aside() {
+			fit = append(fit, n.replica().Store)
+		}
+	}
+	unfit := func(r ring.Replica) bool { return !slices.Contains(fit, r.Store) }
+	for i := range w.sizes {
 		p := &w.table().Partitions[i]
 		for _, n := range w.nodes {
-			w.runCopy(n, p)
+			if n.copies[i].stored || len(p.Joining) > 0 {
+				w.runCopy(n, p)
+			}
 		}
-		if w.live(p.Primary) != nil {
+		if (len(p.Joining) > 0 || slices.ContainsFunc(p.InSync, unfit)) && w.live(p.Primary) != nil {
 			w.runPrimary(p)
 		}
 	}
+	w.decideAsked()
 }
 
 // runCopy lets n's copy of p catch up, fall behind or disappear. Clients write all the time.
@@ -199,17 +233,13 @@ func (w *world) runCopy(n *node, p *ring.Partition) {
 		if !c.stored {
 			w.active, w.moved = w.now, w.moved+w.sizes[p.ID]
 		}
-		c.stored, c.current, c.straySince = true, c.steps == 0, time.Time{}
+		c.stored, c.current, c.straySince = true, c.steps == 0 && w.capacity == nil, time.Time{}
 	}
 }
 
 // runPrimary requests one change, as the primary of package replica does.
 func (w *world) runPrimary(now *ring.Partition) {
-	t := w.table()
-	if len(now.Joining) == 0 && !slices.ContainsFunc(now.InSync, func(r ring.Replica) bool { return w.live(r) == nil || t.Member(r.Node).Aside() }) {
-		return
-	}
-	p := now.Clone()
+	t, p := w.table(), now.Clone()
 	if own := t.Member(p.Primary.Node); own.Aside() {
 		if heir := w.heir(&p, func(m *ring.Member) bool { return m.Standing() < own.Standing() }); !heir.IsZero() {
 			p.Primary = heir
@@ -224,7 +254,7 @@ func (w *world) runPrimary(now *ring.Partition) {
 		}
 	}
 	for _, r := range now.InSync {
-		answering := plan.Filter(p.InSync, func(r ring.Replica) bool { return w.live(r) != nil })
+		answering := w.living(p.InSync)
 		if p.IsInSync(r) && w.live(r) == nil && len(answering) >= min(w.minInSync, len(now.InSync)) {
 			demote(&p, r)
 		}

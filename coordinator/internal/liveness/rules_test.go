@@ -23,8 +23,11 @@ func (w *world) listen() plan.View {
 			c.Health, n.heard = plan.Healthy, n.heard.Heard(load, lowBytes, w.now)
 		}
 		n.heard.Judge(&c, t.Member(n.id))
+		if c.Full != w.view[n.id].Full {
+			w.happened("the disk of %s is low: %v", n.id, c.Full)
+		}
 		var follows []ring.PartitionID
-		for i := 0; t.Member(n.id).Sidelined && i < partitions; i++ {
+		for i := 0; t.Member(n.id).Sidelined && i < len(w.sizes); i++ {
 			if p := &t.Partitions[i]; n.copies[i].current && p.IsJoining(n.replica()) && w.live(p.Primary) != nil {
 				follows = append(follows, p.ID)
 			}
@@ -53,15 +56,15 @@ func (w *world) canSpare(p *ring.Partition, r ring.Replica) bool {
 	return others.Spare(w.table().Member(r.Node), w.replicas, w.minInSync)
 }
 
-func (w *world) behind() func(ring.NodeID) bool {
+func (w *world) behind(id ring.NodeID) bool {
 	_, behind := w.view.Standbys(w.table())
-	return func(id ring.NodeID) bool { return behind[id] > 0 }
+	return behind[id] > 0
 }
 
-func (w *world) useless(p *ring.Partition) bool { return spare.Stray(w.table(), p, w.behind()) }
+func (w *world) useless(p *ring.Partition) bool { return spare.Stray(w.table(), p, w.behind) }
 
 func (w *world) mustStay(n *node) string {
-	return spare.Node(w.table(), n.id, func(id ring.NodeID) bool { return w.node(id).runs }, w.behind())
+	return spare.Node(w.table(), n.id, func(id ring.NodeID) bool { return w.node(id).runs }, w.behind)
 }
 
 func (w *world) ready(n *node) bool {

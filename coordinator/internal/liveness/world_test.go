@@ -2,8 +2,10 @@ package liveness
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -24,7 +26,7 @@ const (
 	// A world rests if nothing has changed for restsFor, which is longer than every timer of the coordinators and of the model.
 	restsFor   = 35 * time.Second
 	restWithin = 20 * time.Minute
-	quietAfter = 5 * time.Second // from then on, a step takes three times as long, which saves half of the time of a test
+	quietAfter = 5 * time.Second // from then on, a step takes a second longer, which saves half of the time of a test
 )
 
 // shape is the size and the settings of a cluster.
@@ -42,34 +44,68 @@ type world struct {
 	shape
 	random *rand.Rand
 	now    time.Time
+	steps  int
+	tick   time.Duration // between two steps
 	nodes  []*node
 
-	state     *state.State
-	index     uint64
-	view      plan.View
-	planner   plan.Planner
-	handovers *plan.Handovers
+	state        *state.State
+	index        uint64
+	view         plan.View
+	planner      plan.Planner
+	handovers    *plan.Handovers
+	held, wasOut map[ring.NodeID]bool // as in plan.Input
 
-	sizes   [partitions]int64
+	asked         []*kringv1.ChangePartitionCommand // by nodes, and not decided yet
+	handoverSteps int                               // that a primary waits before a requested handover
+	handing       map[ring.PartitionID]int          // steps that it has waited
+	capacity      *capacity                         // nil: nodes have all the time they need, and a joiner catches up after a random delay
+
+	// Ablations replace the planner's clock, and change its input or its output.
+	clock  func() time.Time
+	tamper func(*plan.Input)
+	ruin   func([]*kringv1.ChangePartitionCommand, *[]plan.PrimaryWish)
+
+	sizes   []int64                         // by partition
 	load    func(id int) float64            // requests a second at this moment; nil: the leader weighs nothing
 	near    map[string]func(id int) float64 // reads a second of the applications in each zone
 	weigher weigh.Weigher
 	sampled time.Time
 
-	handedOver int
-	moved      int64 // bytes
+	left        map[moveKey]bool // replicas that have left a partition since the last event
+	began, back int              // copies that have started to join, and those of them that were in left
+	handedOver  int
+	moved       int64 // bytes
 
 	active time.Time // when data last moved
 	wrong  []string
 	log    []string
 }
 
+type moveKey struct {
+	partition ring.PartitionID
+	replica   ring.Replica
+}
+
+// newWorld returns a world with few and large partitions, so that single copies fill a disk.
 func newWorld(s shape, seed uint64) *world {
-	w := &world{shape: s, random: rand.New(rand.NewPCG(seed, 63)), now: time.Unix(1e9, 0), state: state.New(), handovers: plan.NewHandovers()}
-	for i := range w.sizes {
-		w.sizes[i] = copyBytes
+	return formWorld(s, slices.Repeat([]int64{copyBytes}, partitions), seed)
+}
+
+// newFineWorld returns a world with count small partitions, so that shares and limits matter. Its steps are short, so the leader often
+// acts on an outdated plan, or during a handover.
+func newFineWorld(s shape, count int, seed uint64) *world {
+	w := formWorld(s, slices.Repeat([]int64{4 << 10}, count), seed)
+	w.tick, w.handoverSteps = 200*time.Millisecond, 1
+	return w
+}
+
+func formWorld(s shape, sizes []int64, seed uint64) *world {
+	w := &world{
+		shape: s, sizes: sizes, random: rand.New(rand.NewPCG(seed, 63)), now: time.Unix(1e9, 0), tick: stepTakes,
+		state: state.New(), handovers: plan.NewHandovers(), handing: map[ring.PartitionID]int{}, left: map[moveKey]bool{},
 	}
-	w.must(statetest.MintCommand(partitions, uint32(s.replicas), uint32(s.minInSync)))
+	w.clock = func() time.Time { return w.now }
+	w.must(statetest.MintCommand(uint32(len(sizes)), uint32(s.replicas), uint32(s.minInSync)))
 	w.must(state.RaiseLevelTo(ring.NewestLevel))
 	for range s.nodes {
 		w.addNode()
@@ -93,6 +129,12 @@ func (w *world) table() *ring.Table { return w.state.Published() }
 
 func (w *world) note(format string, args ...any) {
 	w.log = append(w.log, fmt.Sprintf("%6.1f ", w.now.Sub(time.Unix(1e9, 0)).Seconds())+fmt.Sprintf(format, args...))
+}
+
+// happened notes an event. A copy that returns after an event is no oscillation.
+func (w *world) happened(format string, args ...any) {
+	clear(w.left)
+	w.note(format, args...)
 }
 
 func (w *world) bad(format string, args ...any) {
@@ -136,7 +178,7 @@ func describe(p *ring.Partition) string {
 
 // step runs one round of the leader, and the nodes until the next round.
 func (w *world) step() {
-	w.now = w.now.Add(stepTakes)
+	w.now, w.steps = w.now.Add(w.tick), w.steps+1
 	w.view = w.listen()
 	w.decide(plan.Failover(w.table(), w.view, preferredOf(w.table()))...)
 	if changes := plan.StateChanges(w.table(), w.view); len(changes) > 0 {
@@ -176,19 +218,36 @@ func (w *world) planMoves() {
 	t := w.table()
 	in := &plan.Input{
 		Table: t, View: w.view, Out: w.out(), Preferred: preferredOf(t), Rebalance: weigh.Limits(w.state.Control().Rebalance, w.state.Control().Open),
-		Bytes: func(id ring.PartitionID) uint64 { return uint64(w.sizes[id]) }, Weights: weigh.ForPlan(w.state.Weights, w.now),
+		Bytes: func(id ring.PartitionID) uint64 { return uint64(w.sizes[id]) }, Weights: weigh.ForPlan(w.state.Weights, w.now), Held: w.held,
 	}
-	if _, err := w.planner.Refresh(in, func() time.Time { return w.now }); err != nil {
+	if !maps.Equal(in.Out, w.wasOut) {
+		w.wasOut = in.Out
+		w.happened("out: %v", in.Out)
+	}
+	if w.capacity != nil {
+		w.capacity.addTo(in)
+	}
+	if w.tamper != nil {
+		w.tamper(in)
+	}
+	if _, err := w.planner.Refresh(in, w.clock); err != nil {
 		w.bad("no plan: %v", err)
 		return
 	}
 	changes, wishes, counts := w.planner.Steps()
+	if w.ruin != nil {
+		w.ruin(changes, &wishes)
+	}
 	w.handovers.RemoveFinished(t, w.now)
 	w.handovers.Ask(t, wishes, counts.Ill == 0, w.now)
-	for _, c := range changes {
-		w.checkChange(c)
-	}
+	w.checkChanges(changes)
 	w.decide(changes...)
+}
+
+// idle reports whether the plan has no move and no handover left.
+func (w *world) idle() bool {
+	changes, wishes, counts := w.planner.Steps()
+	return len(changes)+len(wishes)+counts.UnderWay+counts.Waiting == 0
 }
 
 func (w *world) remaining() *plan.Remaining {
@@ -246,6 +305,13 @@ func (w *world) until(done func() bool) bool {
 	return false
 }
 
+// pass runs every step of a time.
+func (w *world) pass(d time.Duration) {
+	for range d / w.tick {
+		w.step()
+	}
+}
+
 func (w *world) rest() { w.until(func() bool { return false }) }
 
 // owners caches the preferred nodes for all worlds, because they cost more than all the rest.
@@ -253,6 +319,7 @@ var owners sync.Map
 
 func preferredOf(t *ring.Table) []ring.NodeID {
 	var key strings.Builder
+	key.WriteString(strconv.Itoa(len(t.Partitions)))
 	for i := range t.Members {
 		if t.Members[i].State != ring.MemberDraining {
 			key.WriteString(string(t.Members[i].Node))

@@ -1,16 +1,18 @@
-package plan
+package liveness
 
 import (
 	"cmp"
 	"maps"
 	"slices"
-	"testing"
 	"time"
 
+	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/internal/movecost"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
+
+const lookEvery = 100 * time.Millisecond // like the real leader
 
 // The costs of the model, in seconds of a node's time. They follow profiles of nodes with 15% of a core.
 const (
@@ -33,7 +35,7 @@ const (
 // after clientsTimeout.
 type capacity struct {
 	w         *world
-	moves     *Moves
+	moves     *plan.Moves
 	copyBytes float64
 	rates     []float64               // requests a second, by partition
 	links     map[ring.NodeID]float64 // bytes a second that a node can receive; absent: any number
@@ -73,15 +75,16 @@ type clientPhase struct {
 func (p clientPhase) p99() float64 { return p.p99s * lookEvery.Seconds() / p.seconds }
 
 // newBusyWorld returns a world whose nodes each store 200 MiB. Requests take a part of their time, and are spread evenly.
-func newBusyWorld(t *testing.T, nodes int, partitions uint32, load float64) *world {
-	w := newWorld(t, 1, ring.Settings{ClusterID: "k", Partitions: partitions, Replicas: 3, MinInSync: 2}, []string{""}, nodes)
+func newBusyWorld(nodes int, partitions uint32, load float64) *world {
+	w := newFineWorld(shape{nodes: nodes, replicas: 3, minInSync: 2}, int(partitions), 1)
+	w.tick = lookEvery
 	rate := load * float64(nodes) / (requestTakes + 2*followerTakes)
 	w.capacity = &capacity{
-		w: w, moves: NewMoves(), copyBytes: 200 << 20 * float64(nodes) / float64(3*partitions),
+		w: w, moves: plan.NewMoves(), copyBytes: 200 << 20 * float64(nodes) / float64(3*partitions),
 		rates: slices.Repeat([]float64{rate / float64(partitions)}, int(partitions)),
 		links: map[ring.NodeID]float64{}, nodes: map[ring.NodeID]*busyNode{}, transfers: map[moveKey]*transfer{},
 	}
-	w.capacity.moves.Forget(w.now())
+	w.capacity.moves.Forget(w.now)
 	return w
 }
 
@@ -99,7 +102,7 @@ func (c *capacity) node(id ring.NodeID) *busyNode {
 }
 
 // addTo adds what the leader knows about sizes and clients.
-func (c *capacity) addTo(in *Input) {
+func (c *capacity) addTo(in *plan.Input) {
 	in.HasClients, in.Bytes = c.moves.HasClients(), func(ring.PartitionID) uint64 { return uint64(c.copyBytes) }
 	in.Measured = make(map[ring.PartitionID]uint64, len(c.rates))
 	for id := range c.rates {
@@ -113,10 +116,10 @@ func (c *capacity) run() {
 	linkQueues := c.send(running)
 	c.serve(linkQueues)
 	c.report()
-	if c.w.looks%2 == 1 {
-		c.moves.Look(c.w.table, c.w.view, c.w.rebalance, c.w.now())
+	if c.w.steps%2 == 1 {
+		c.moves.Look(c.w.table(), c.w.view, c.w.state.Control().Rebalance, c.w.now)
 	}
-	for _, m := range c.w.table.Members {
+	for _, m := range c.w.table().Members {
 		c.node(m.Node).limits = c.moves.Limits(m.Node)
 		if c.tamper != nil {
 			c.tamper(c.node(m.Node).limits)
@@ -127,11 +130,11 @@ func (c *capacity) run() {
 
 // startTransfers returns the transfers that have a place at their joiners.
 func (c *capacity) startTransfers() (running []*transfer) {
-	t, next := c.w.table, map[moveKey]*transfer{}
+	t, next := c.w.table(), map[moveKey]*transfer{}
 	for i := range t.Partitions {
-		for _, r := range Filter(t.Partitions[i].Joining, func(r ring.Replica) bool { return !c.w.view.lost(t, r) }) {
+		for _, r := range c.w.living(t.Partitions[i].Joining) {
 			k := moveKey{ring.PartitionID(i), r}
-			next[k] = cmp.Or(c.transfers[k], &transfer{moveKey: k, left: c.copyBytes, since: c.w.looks})
+			next[k] = cmp.Or(c.transfers[k], &transfer{moveKey: k, left: c.copyBytes, since: c.w.steps})
 		}
 	}
 	c.transfers = next
@@ -165,7 +168,7 @@ func (c *capacity) budget(sender, node ring.NodeID, id ring.PartitionID) (bytes,
 // send advances the running transfers, which share the budgets of their nodes equally. It returns how long each full link delays
 // the writes that it carries.
 func (c *capacity) send(running []*transfer) (linkQueues map[ring.NodeID]float64) {
-	senderOf := func(x *transfer) ring.NodeID { return c.w.table.Partitions[x.partition].Primary.Node }
+	senderOf := func(x *transfer) ring.NodeID { return c.w.table().Partitions[x.partition].Primary.Node }
 	sends, receives, wanted := map[ring.NodeID]float64{}, map[ring.NodeID]float64{}, map[ring.NodeID]float64{}
 	for _, x := range running {
 		sends[senderOf(x)]++
@@ -207,7 +210,7 @@ func (c *capacity) send(running []*transfer) (linkQueues map[ring.NodeID]float64
 
 // serve gives the requests the time that the moves have left.
 func (c *capacity) serve(linkQueues map[ring.NodeID]float64) {
-	t, busy, requests := c.w.table, map[ring.NodeID]float64{}, map[ring.NodeID]float64{}
+	t, busy, requests := c.w.table(), map[ring.NodeID]float64{}, map[ring.NodeID]float64{}
 	for i := range t.Partitions {
 		p, rate := &t.Partitions[i], c.rates[i]
 		busy[p.Primary.Node] += rate * (requestTakes - followerTakes)
@@ -215,7 +218,7 @@ func (c *capacity) serve(linkQueues map[ring.NodeID]float64) {
 		for _, r := range p.InSync {
 			busy[r.Node] += rate * followerTakes
 		}
-		busy[p.Primary.Node] += rate * joinerTakes * float64(len(Without(p.InSync, p.Primary))-2)
+		busy[p.Primary.Node] += rate * joinerTakes * float64(len(plan.Without(p.InSync, p.Primary))-2)
 		for _, r := range p.Joining {
 			if x := c.transfers[moveKey{p.ID, r}]; x != nil && x.running {
 				busy[p.Primary.Node] += rate * joinerTakes
@@ -238,10 +241,10 @@ func (c *capacity) serve(linkQueues map[ring.NodeID]float64) {
 
 // report sends the leader the heartbeats of a gateway and of the joiners. A request waits for the slowest in-sync copy.
 func (c *capacity) report() {
-	t, step, counts := c.w.table, lookEvery.Seconds(), map[float64]float64{}
+	t, step, counts := c.w.table(), lookEvery.Seconds(), map[float64]float64{}
 	for i := range t.Partitions {
 		slowest := 0.0
-		for _, r := range living(t, c.w.view, t.Partitions[i].InSync) {
+		for _, r := range c.w.living(t.Partitions[i].InSync) {
 			slowest = max(slowest, c.node(r.Node).latency)
 		}
 		counts[slowest] += c.rates[i] * step
@@ -253,7 +256,7 @@ func (c *capacity) report() {
 		p99 = max(p99, seconds)
 	}
 	c.phase.seconds, c.phase.p99s, c.phase.worstP99 = c.phase.seconds+step, c.phase.p99s+p99, max(c.phase.worstP99, p99)
-	c.moves.Heard(&kringv1.HeartbeatRequest{Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Latency: latency}, c.w.now())
+	c.moves.Heard(&kringv1.HeartbeatRequest{Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Latency: latency}, c.w.now)
 	incoming := map[ring.NodeID][]*kringv1.TransferProgress{}
 	for k := range c.transfers {
 		incoming[k.replica.Node] = append(incoming[k.replica.Node], &kringv1.TransferProgress{Partition: uint32(k.partition)})
@@ -266,23 +269,23 @@ func (c *capacity) report() {
 		c.moves.Heard(&kringv1.HeartbeatRequest{
 			Id: string(m.Node), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, Transfers: incoming[m.Node], MoveTimes: &n.times,
 			Delays: &kringv1.Delays{CpuPercent: uint32(100 * min(n.used, 1))},
-		}, c.w.now())
+		}, c.w.now)
 	}
 }
 
 // finishTransfers adds the joiners that have caught up. If the leader gathers their requests, they cost one decision.
 func (c *capacity) finishTransfers() {
 	gathers := c.moves.GatherFor() > lookEvery && !c.ungathered
-	if gathers && c.w.now().Sub(c.caughtUp) < c.moves.GatherFor() {
+	if gathers && c.w.now.Sub(c.caughtUp) < c.moves.GatherFor() {
 		return
 	}
-	c.caughtUp = c.w.now()
+	c.caughtUp = c.w.now
 	for _, x := range c.sorted() {
 		if x.left > 0 {
 			continue
 		}
-		c.w.takeIn(&c.w.table.Partitions[x.partition], x.replica)
-		c.phase.longestMove = max(c.phase.longestMove, time.Duration(c.w.looks-x.since)*lookEvery)
+		c.w.node(x.replica.Node).copies[x.partition] = diskCopy{stored: true, current: true}
+		c.phase.longestMove = max(c.phase.longestMove, time.Duration(c.w.steps-x.since)*lookEvery)
 		if !gathers || c.decisions == 0 {
 			c.decisions += 2 // the planner's next step follows
 		}

@@ -1,4 +1,4 @@
-package plan
+package liveness
 
 import (
 	"fmt"
@@ -7,7 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/coordinator/state/statetest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -34,7 +36,7 @@ type growthResult struct {
 
 // run runs the growth, for at most ten minutes. off, unless nil, switches a mechanism off.
 func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
-	w := newBusyWorld(t, g.from, g.partitions, g.load*min(float64(g.to)/float64(g.from), 1))
+	w := newBusyWorld(g.from, g.partitions, g.load*min(float64(g.to)/float64(g.from), 1))
 	if g.empty {
 		w.capacity.copyBytes = 1 << 10
 	}
@@ -45,41 +47,32 @@ func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
 	r.before = w.capacity.next()
 	var joiners []ring.NodeID
 	for range g.to - g.from {
-		m := w.newMember()
-		w.set(m)
-		joiners = append(joiners, m.Node)
+		id := w.addNode().id
+		joiners = append(joiners, id)
 		if g.link > 0 {
-			w.capacity.links[m.Node] = g.link
+			w.capacity.links[id] = g.link
 		}
 	}
-	for _, m := range w.table.Members[g.to:] {
-		w.table = drained(w.table, m.Node)
-		if g.dies {
-			w.view[m.Node] = Condition{Health: Failed}
-		}
+	for _, n := range w.nodes[g.to:] {
+		w.must(statetest.StartCommand(&kringv1.Operation{Kind: state.OpDrain, NodeId: string(n.id)}, ""))
+		n.runs = !g.dies
 	}
-	for began := w.now(); w.now().Sub(began) < 10*time.Minute; {
-		w.lookAround()
-		for primaries := primariesOf(w.table); len(joiners) > 0 && primaries[joiners[0]] > 0; {
-			joiners, r.served = joiners[1:], w.now().Sub(began)
+	for began := w.now; w.now.Sub(began) < 10*time.Minute; {
+		w.step()
+		for primaries := w.primaries(); len(joiners) > 0 && primaries[joiners[0]] > 0; {
+			joiners, r.served = joiners[1:], w.now.Sub(began)
 		}
-		if m := w.planner.plan; m.stale == fresh && m.rests() {
+		if w.idle() && len(w.state.Control().Open) == 0 {
 			break
 		}
 	}
 	r.during = w.capacity.next()
 	w.pass(3 * time.Second)
 	r.after = w.capacity.next()
-	w.verify()
+	w.verify(t)
 	t.Logf("took %.1f s; p99 %.0f, %.0f and %.0f ms, at most %.0f; %.0f failed; longest move %v; all joiners serve after %v", r.during.seconds,
 		1e3*r.before.p99(), 1e3*r.during.p99(), 1e3*r.after.p99(), 1e3*r.during.worstP99, r.during.failed, r.during.longestMove, r.served)
 	return r
-}
-
-func (w *world) pass(d time.Duration) {
-	for range d / lookEvery {
-		w.lookAround()
-	}
 }
 
 var narrow = growth{from: 5, to: 6, partitions: 64, load: 0.3, link: 3 << 20}
@@ -118,23 +111,29 @@ func TestOverloadedClusterGetsItsCure(t *testing.T) {
 func TestAblationsOfMoves(t *testing.T) {
 	small := growth{from: 3, to: 6, partitions: 512, load: 0.75}
 	took, p99 := func(r growthResult) float64 { return r.during.seconds }, func(r growthResult) float64 { return r.during.p99() }
-	input := func(change func(*Input)) func(*world) { return func(w *world) { w.tamper = change } }
+	input := func(change func(*plan.Input)) func(*world) { return func(w *world) { w.tamper = change } }
 	limits := func(change func(*kringv1.TransferLimits)) func(*world) {
 		return func(w *world) { w.capacity.tamper = change }
 	}
+	with := map[growth]growthResult{} // all mechanisms
 	for name, c := range map[string]struct {
 		growth
 		off  func(*world)
 		harm func(growthResult) float64
 	}{
-		"few moves at once":       {narrow, input(func(in *Input) { in.HasClients = false }), p99},
-		"batches of small copies": {growth{from: 3, to: 6, partitions: 512, load: 0.3, empty: true}, input(func(in *Input) { in.Measured = nil }), took},
+		"few moves at once":       {narrow, input(func(in *plan.Input) { in.HasClients = false }), p99},
+		"batches of small copies": {growth{from: 3, to: 6, partitions: 512, load: 0.3, empty: true}, input(func(in *plan.Input) { in.Measured = nil }), took},
 		"gathered decisions":      {small, func(w *world) { w.capacity.ungathered = true }, p99},
 		"the throttled rate":      {narrow, limits(func(l *kringv1.TransferLimits) { l.BytesPerSecond = state.DefaultNodeBytesPerSecond }), p99},
 		"the joiner's places":     {growth{from: 5, to: 6, partitions: 512, load: 0.3, link: 3 << 20}, limits(func(l *kringv1.TransferLimits) { l.Transfers = 64 }), p99},
 		"the part of the time":    {small, limits(func(l *kringv1.TransferLimits) { l.TimePermille = 0 }), p99},
 		"the floor of busy nodes": {growth{from: 6, to: 3, partitions: 64, load: 0.7}, func(w *world) { w.capacity.hidesCPU = true }, took},
 	} {
-		t.Run(name, func(t *testing.T) { require.Less(t, c.harm(c.run(t, nil)), 0.75*c.harm(c.run(t, c.off))) })
+		t.Run(name, func(t *testing.T) {
+			if _, known := with[c.growth]; !known {
+				with[c.growth] = c.run(t, nil)
+			}
+			require.Less(t, c.harm(with[c.growth]), 0.75*c.harm(c.run(t, c.off)))
+		})
 	}
 }
