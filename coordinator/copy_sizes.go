@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,6 +36,7 @@ type copySizes struct {
 
 	gathering weigh.Sample  // with the rates that nodes have reported since gathered
 	gathered  time.Time     // when the last routine survey began
+	routine   uint64        // that survey; 0: its sample has ended
 	sample    *weigh.Sample // the last complete one; never modified
 }
 
@@ -49,7 +51,7 @@ func (s *copySizes) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.survey, s.thorough, s.begun, s.nodes, s.bytes, s.read, s.shared = 0, 0, time.Time{}, nil, nil, nil, nil
-	s.gathering, s.gathered, s.sample = weigh.Sample{}, time.Time{}, nil
+	s.gathering, s.gathered, s.routine, s.sample = weigh.Sample{}, time.Time{}, 0, nil
 }
 
 // begin starts a thorough survey, unless the last one is younger than age.
@@ -69,19 +71,27 @@ func (s *copySizes) next(now time.Time) {
 	maps.DeleteFunc(s.nodes, func(_ ring.NodeID, n surveyed) bool { return now.Sub(n.heard) > surveyEvery })
 }
 
-// takeSample starts a routine survey if one is due. It then returns what the nodes have reported since the last one; nil: nothing.
-func (s *copySizes) takeSample(partitions int, now time.Time) *weigh.Sample {
+// takeSample starts a routine survey if one is due. It returns each sample once: when all members that are not down have answered, and
+// at the latest when the next survey is due. Otherwise it returns nil.
+func (s *copySizes) takeSample(t *ring.Table, now time.Time) (sample *weigh.Sample) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if now.Sub(s.gathered) < weigh.SampleEvery {
-		return nil
+	due := now.Sub(s.gathered) >= weigh.SampleEvery
+	late := func(m ring.Member) bool { return m.State != ring.MemberDown && s.nodes[m.Node].answered < s.routine }
+	if s.routine != 0 && len(s.bytes) > 0 && (due || !slices.ContainsFunc(t.Members, late)) {
+		sample = s.endSample()
 	}
+	if due {
+		s.next(now)
+		s.gathering, s.gathered, s.routine = weigh.NewSample(len(t.Partitions)), now, s.survey
+	}
+	return sample
+}
+
+// endSample publishes what the nodes have reported. mu must be held.
+func (s *copySizes) endSample() *weigh.Sample {
 	sample := s.gathering
-	s.gathering, s.gathered = weigh.NewSample(partitions), now
-	s.next(now)
-	if sample.Load == nil || len(s.bytes) == 0 {
-		return nil
-	}
+	s.gathering, s.routine = weigh.NewSample(len(sample.Load)), 0
 	size := sizeIn(s.bytes, nil)
 	for i := range sample.Bytes {
 		sample.Bytes[i] = float64(size(ring.PartitionID(i)))

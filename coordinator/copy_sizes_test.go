@@ -56,6 +56,7 @@ func TestSurveyOfCopySizes(t *testing.T) {
 func TestSamplesSurviveAHandover(t *testing.T) {
 	var s copySizes
 	table, now := &ring.Table{Partitions: make([]ring.Partition, 2)}, time.Unix(1e9, 0)
+	table.Members = []ring.Member{{Node: "n1"}, {Node: "n2"}, {Node: "late"}}
 	answer := func(id ring.NodeID, told *kringv1.CopySizes) {
 		survey, routine := s.heard(table, id, &kringv1.CopySizes{}, now)
 		require.True(t, routine)
@@ -63,20 +64,20 @@ func TestSamplesSurviveAHandover(t *testing.T) {
 		s.heard(table, id, told, now)
 		s.heard(table, id, told, now) // a repeat counts once
 	}
-	require.Nil(t, s.takeSample(2, now))
+	require.Nil(t, s.takeSample(table, now))
 	answer("n1", &kringv1.CopySizes{Partitions: []uint32{0}, Bytes: []uint64{900}, LoadedPartitions: []uint32{0, 7}, Loads: []uint64{21, 1}})
 	answer("n2", &kringv1.CopySizes{
 		UnreadPartitions: []uint32{0, 1}, UnreadBytes: []uint64{5, 50}, LoadedPartitions: []uint32{0}, Loads: []uint64{49},
 		BusiestKeys: []*kringv1.HeavyKey{{Partition: 0, Key: []byte("hot")}},
 	})
-	require.Nil(t, s.takeSample(2, now.Add(time.Second)))
-	sample := s.takeSample(2, now.Add(10*time.Second))
+	require.Nil(t, s.takeSample(table, now.Add(time.Second)))
+	sample := s.takeSample(table, now.Add(10*time.Second))
 	require.Equal(t, []float64{10, 0}, sample.Load)
 	require.Equal(t, []float64{900, 50}, sample.Bytes)
 	require.Equal(t, map[ring.PartitionID]string{0: "hot"}, sample.BusiestKeys)
 
 	s.begin(0, now)
-	s.takeSample(2, now.Add(20*time.Second))
+	s.takeSample(table, now.Add(20*time.Second))
 	_, routine := s.heard(table, "n1", &kringv1.CopySizes{}, now)
 	require.False(t, routine, "a routine survey does not replace a thorough one")
 }
@@ -95,7 +96,7 @@ func TestFurtherSurveysChangeNoLoad(t *testing.T) {
 		}, now)
 		answered = now
 	}
-	s.takeSample(1, now)
+	s.takeSample(table, now)
 	answerAfter(0)
 	for i, preview := range []time.Duration{4500 * time.Millisecond, 0, 5500 * time.Millisecond, time.Second, 0} {
 		if preview > 0 {
@@ -103,9 +104,27 @@ func TestFurtherSurveysChangeNoLoad(t *testing.T) {
 			answerAfter(preview)
 		}
 		now = s.gathered.Add(7 * time.Second)
-		sample := s.takeSample(1, now)
+		sample := s.takeSample(table, now)
 		require.InDelta(t, 200, sample.Load[0], 0.01, i)
 		require.InDelta(t, 50, sample.Near["n1"], 0.01, i)
 		answerAfter(time.Duration(i%2) * time.Second)
+	}
+}
+
+func TestSampleEndsWithTheLastAnswer(t *testing.T) {
+	var s copySizes
+	table, now := &ring.Table{Partitions: make([]ring.Partition, 1)}, time.Unix(1e9, 0)
+	table.Members = []ring.Member{{Node: "n1"}, {Node: "n2"}, {Node: "n3", State: ring.MemberDown}}
+	for range 2 {
+		for _, id := range []ring.NodeID{"n1", "n2"} {
+			require.Nil(t, s.takeSample(table, now))
+			s.heard(table, id, &kringv1.CopySizes{
+				Survey: s.survey, Partitions: []uint32{0}, Bytes: []uint64{1}, LoadedPartitions: []uint32{0}, Loads: []uint64{70},
+			}, now)
+		}
+		require.NotNil(t, s.takeSample(table, now))
+		require.Equal(t, []float64{20}, s.lastSample().Load)
+		require.Nil(t, s.takeSample(table, now), "the weights get each sample once")
+		now = now.Add(7 * time.Second)
 	}
 }

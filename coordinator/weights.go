@@ -16,7 +16,7 @@ func (l *leader) weighPartitions(now time.Time) error {
 	if !t.Formed() || t.Settings.Level < ring.WeightLevel {
 		return nil
 	}
-	sample := l.sizes.takeSample(len(t.Partitions), now)
+	sample := l.sizes.takeSample(t, now)
 	if sample == nil {
 		return nil
 	}
