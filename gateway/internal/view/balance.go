@@ -11,9 +11,10 @@ import (
 // noise says when the ratio of an amount to its share means nothing: no node has enough, and none exceeds its share by least.
 type noise struct{ enough, least float64 }
 
-// The planner ignores differences below least. At 50 requests a second, chance changes a node's sample by about 5%.
+// The planner ignores differences below least. At 30 requests a second, chance changes a node's sample by about 7%. That is
+// less than a third of the excess from which the views call a node uneven.
 var (
-	loadNoise  = noise{enough: 50, least: 20}
+	loadNoise  = noise{enough: 30, least: 20}
 	bytesNoise = noise{enough: 32 << 20, least: 32 << 20}
 )
 

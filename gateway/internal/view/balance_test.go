@@ -19,6 +19,7 @@ func TestPeaksAreNoNoise(t *testing.T) {
 		{"idle", [2]float64{0, 0}, [2]float64{0, 0}, nil},
 		{"a trickle", [2]float64{4, 0}, [2]float64{2, 2}, nil},
 		{"little and skewed", [2]float64{0, 60}, [2]float64{30, 30}, &api.Peak{Node: "n2", Ratio: 2}},
+		{"little and even", [2]float64{42, 38}, [2]float64{40, 40}, &api.Peak{Node: "n1", Ratio: 1.05}},
 		{"busy and even", [2]float64{505, 495}, [2]float64{500, 500}, &api.Peak{Node: "n1", Ratio: 1.01}},
 		{"unequal shares", [2]float64{500, 400}, [2]float64{600, 300}, &api.Peak{Node: "n2", Ratio: 1.333}},
 		{"no share", [2]float64{100, 900}, [2]float64{0, 1000}, &api.Peak{Node: "n2", Ratio: 0.9}},
@@ -36,7 +37,7 @@ func TestPeaksAreNoNoise(t *testing.T) {
 }
 
 func TestALowLoadKeepsItsPeakOnceItIsEven(t *testing.T) {
-	b := &kringv1.Balance{Nodes: []*kringv1.Balance_Node{{NodeId: "n1", Load: 33, LoadShare: 30}, {NodeId: "n2", Load: 27, LoadShare: 30}}}
+	b := &kringv1.Balance{Nodes: []*kringv1.Balance_Node{{NodeId: "n1", Load: 22, LoadShare: 20}, {NodeId: "n2", Load: 18, LoadShare: 20}}}
 	require.Nil(t, viewSpread(b).Busiest)
 	b.HotPartitions = 2
 	require.Equal(t, &api.Peak{Node: "n1", Ratio: 1.1}, viewSpread(b).Busiest)
