@@ -117,7 +117,7 @@ func TestVirtualEveryCallIsCountedOrExempt(t *testing.T) {
 			require.Len(t, busyPartitions(t, m), 1, name)
 		}
 		known := slices.AppendSeq(slices.Concat(slices.Collect(maps.Values(exempt))...), maps.Keys(counted))
-		require.ElementsMatch(t, known, callsOfNodes(), "count a new call in package meter, or name it as exempt")
+		require.ElementsMatch(t, known, callsOfNodes(), "count a new call in package survey, or name it as exempt")
 	})
 }
 

@@ -18,7 +18,6 @@ import (
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
-	"github.com/kringdb/kring/node/internal/meter"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -54,7 +53,7 @@ type Node struct {
 	waits         waits
 	directWaits   waits             // of Go clients, since the last heartbeat
 	traffic       *traffic.Observer // of Go clients
-	meter         *meter.Meter      // of partitions
+	meter         *survey.Meter     // of partitions
 	busyNotes     busyNotes
 	delays        delayReports
 	fullPeers     fullPeers

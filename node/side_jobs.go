@@ -12,7 +12,6 @@ import (
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/integrity"
-	"github.com/kringdb/kring/node/internal/meter"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -30,7 +29,7 @@ func (n *Node) createSideJobs() {
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
-	n.meter = meter.New(n.partitionCount)
+	n.meter = survey.NewMeter(n.partitionCount)
 	n.surveyor = newSurveyor(n)
 	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.meter.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
-	"github.com/kringdb/kring/node/internal/meter"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -45,7 +44,7 @@ type Config struct {
 	Store      store.Measurer // nil: the node reports nothing
 	Log        *slog.Logger
 	Primaries  func() []ring.PartitionID // sorted
-	Load       *meter.Meter
+	Load       *Meter
 	LargestKey func(context.Context, ring.PartitionID) ([]byte, error)
 	Answered   func() // called when Report has a new answer
 }
@@ -60,7 +59,7 @@ type Surveyor struct {
 	// Only Run uses these.
 	sizes     map[ring.PartitionID]*size
 	turnBegan time.Time
-	reported  meter.Counts // at the last answer
+	reported  Counts // at the last answer
 }
 
 type request struct {

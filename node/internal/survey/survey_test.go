@@ -10,7 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/node/internal/meter"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -58,7 +57,7 @@ func start(t *testing.T) *node {
 	}
 	n.Surveyor = New(Config{
 		Store: n, Log: slog.New(slog.DiscardHandler), Primaries: func() []ring.PartitionID { return ids }, Answered: func() { n.answered <- struct{}{} },
-		Load:       meter.New(func() uint32 { return uint32(len(ids)) }),
+		Load:       NewMeter(func() uint32 { return uint32(len(ids)) }),
 		LargestKey: func(context.Context, ring.PartitionID) ([]byte, error) { return []byte("queue"), nil },
 	})
 	go n.Run(t.Context())

@@ -1,7 +1,4 @@
-// Package meter is a node's only measure of the load of its partitions. The coordinators' surveys and "kring busy" both read it.
-//
-// The counters only rise. Each reader subtracts its own earlier reading, so no reader changes what another one sees.
-package meter
+package survey
 
 import (
 	"context"
@@ -38,7 +35,8 @@ func (c Counts) Since(earlier Counts) Counts {
 	return since
 }
 
-// Meter counts the work of a node. Its methods may run concurrently.
+// Meter is a node's only measure of the load of its partitions. The surveys and "kring busy" both read it. Its counters only rise. Each
+// reader subtracts its own earlier reading, so no reader changes what another one sees. The methods may run concurrently.
 type Meter struct {
 	partitions func() uint32
 	counters   [ring.MaxPartitions]struct{ reads, writes, bytes, primary, near atomic.Uint64 }
@@ -53,8 +51,8 @@ type reading struct {
 	counts Counts
 }
 
-// New returns a Meter. partitions returns the cluster's number of partitions; 0: it is not known yet.
-func New(partitions func() uint32) *Meter {
+// NewMeter returns a Meter. partitions returns the cluster's number of partitions; 0: it is not known yet.
+func NewMeter(partitions func() uint32) *Meter {
 	return &Meter{partitions: partitions, readings: []reading{{at: time.Now()}}}
 }
 

@@ -1,4 +1,4 @@
-package meter
+package survey
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ import (
 
 const get, put = kringv1.Op_OP_GET, kringv1.Op_OP_PUT
 
-func newMeter() *Meter { return New(func() uint32 { return 50 }) }
+func newMeter() *Meter { return NewMeter(func() uint32 { return 50 }) }
 
 func TestKeysOfATransactionCountForTheirPartitions(t *testing.T) {
 	m, want := newMeter(), make(Counts, 50)

@@ -1,4 +1,4 @@
-package meter
+package survey
 
 import (
 	"math/rand/v2"
