@@ -10,9 +10,9 @@ import "github.com/kringdb/kring/node/store"
 // disk, however well it is compressed.
 
 const (
-	leastAlike   = 3   // readings that must agree on a size
-	leastRecords = 128 // of a reading; with fewer, chance decides a partition's size
-	mostReadings = 64  // that a survey keeps; it reads in the order of the drift, so the newest are the most similar
+	leastAlike   = 3   // examples that must agree on a size
+	leastRecords = 128 // of a example; with fewer, chance decides a partition's size
+	mostExamples = 64  // that a survey keeps; it reads in the order of the drift, so the newest are the most similar
 )
 
 // traits are what a node knows about a partition without reading it.
@@ -22,28 +22,28 @@ type traits struct {
 	disk, separated  uint64
 }
 
-// reading is a partition that the present survey has read.
-type reading struct {
+// example is a partition that the present survey has read.
+type example struct {
 	traits
 	store.Measured
 }
 
 // resembles reports whether no trait differs by more than a size may be wrong.
-func (r *reading) resembles(t traits) bool {
+func (r *example) resembles(t traits) bool {
 	bytes := max(distance(r.before, t.before), distance(r.written, t.written), distance(r.separated, t.separated))
 	return bytes <= r.Bytes/driftShare && distance(r.changes, t.changes) <= r.Records/driftShare && distance(r.disk, t.disk) <= r.disk/driftShare
 }
 
-type readings []reading
+type examples []example
 
-func (all *readings) add(t traits, m store.Measured) {
+func (all *examples) add(t traits, m store.Measured) {
 	if m.Records >= leastRecords {
-		*all = append((*all)[max(len(*all)+1-mostReadings, 0):], reading{t, m})
+		*all = append((*all)[max(len(*all)+1-mostExamples, 0):], example{t, m})
 	}
 }
 
-// derive returns the size of a partition from the readings that resemble it. It returns false if they are too few, or disagree.
-func (all *readings) derive(t traits) (store.Measured, bool) {
+// derive returns the size of a partition from the examples that resemble it. It returns false if they are too few, or disagree.
+func (all *examples) derive(t traits) (store.Measured, bool) {
 	var sum store.Measured
 	var count, most uint64
 	least := ^uint64(0)
