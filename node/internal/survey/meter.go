@@ -43,17 +43,17 @@ type Meter struct {
 	keys       traffic.Meter // only names the busiest keys
 
 	mu       sync.Mutex
-	readings []reading // the oldest first; never empty
+	readings []timedCounts // the oldest first; never empty
 }
 
-type reading struct {
+type timedCounts struct {
 	at     time.Time
 	counts Counts
 }
 
 // NewMeter returns a Meter. partitions returns the cluster's number of partitions; 0: it is not known yet.
 func NewMeter(partitions func() uint32) *Meter {
-	return &Meter{partitions: partitions, readings: []reading{{at: time.Now()}}}
+	return &Meter{partitions: partitions, readings: []timedCounts{{at: time.Now()}}}
 }
 
 func (m *Meter) add(partition uint32, work Count) {
@@ -94,13 +94,13 @@ func (m *Meter) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-ticker.C:
-			m.keep(reading{time.Now(), m.Read()})
+			m.keep(timedCounts{time.Now(), m.Read()})
 		}
 	}
 }
 
 // keep adds a reading. On an idle node, it replaces all others. A new load then shows its full rate soon, as it does for its keys.
-func (m *Meter) keep(r reading) {
+func (m *Meter) keep(r timedCounts) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !slices.ContainsFunc(r.counts.Since(m.readings[0].counts), func(c Count) bool { return c != Count{} }) {
