@@ -36,6 +36,24 @@ func openDashboard(t *testing.T, page *browser.Page, dev *devRun) *dashboard {
 	return &dashboard{Page: page, dev: dev, rest: client}
 }
 
+// Audit returns the findings of axe-core. On a busy machine, the page may dim itself because its data is late, and then lacks contrast.
+// Such an audit is void, and is repeated.
+func (d *dashboard) Audit() []string {
+	const dimmed = `document.documentElement.classList.contains('stale')`
+	for attempt := 1; ; attempt++ {
+		d.Eval(`(() => {
+			window.wasDimmed = `+dimmed+`
+			new MutationObserver(() => { window.wasDimmed ||= `+dimmed+` }).observe(document.documentElement, { attributes: true })
+		})()`, nil)
+		findings, void := d.Page.Audit(), false
+		d.Eval("window.wasDimmed", &void)
+		if len(findings) == 0 || !void || attempt == maxVoid {
+			return findings
+		}
+		d.Until("!" + dimmed)
+	}
+}
+
 // TestDashboard uses the dashboard as an operator would. It looks around, adds a node, drains it, and sees a node and
 // the gateway fail. After each step, the page must have no errors, no policy violations, no requests to other hosts and
 // no findings of axe-core.
