@@ -206,13 +206,12 @@ func figureAilments(t *testing.T, name string, nodes int) {
 	var calm *seen
 	for _, one := range chosen(hostAilments) {
 		t.Run(string(one.kind), func(t *testing.T) {
-			a, settle := startAiling(t, 1, nodes, one.kind), time.Duration(0)
+			a := startAiling(t, 1, nodes, one.kind)
 			if one.kind != noAilment {
 				require.NoError(t, a.ward().Infect("n3", one.kind))
-				settle = noticeFor
 			}
 			began := time.Now()
-			s := offer(t, a.request, settle, measureFor(t))
+			s := offer(t, a.request, noticeFor, measureFor(t))
 			if one.kind == noAilment {
 				calm = s
 			}
