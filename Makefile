@@ -92,7 +92,7 @@ RACE_TOOLCHAIN ?= go1.27.5
 race: export GOTOOLCHAIN = $(RACE_TOOLCHAIN)
 race: export CGO_ENABLED = 1
 race:
-	$(GO) test -race -timeout $(RACE_TIMEOUT) $(TEST_FLAGS) $(RACE_PACKAGES)
+	@$(GO) test -race -timeout $(RACE_TIMEOUT) $(TEST_FLAGS) $(RACE_PACKAGES)
 	$(GO) test -race -timeout $(RACE_TIMEOUT) $(TEST_FLAGS) -run TestOneProcess ./cmd/e2e
 
 # As root, links are cut and disks filled too. SEED empty: another one each time; the report names it.

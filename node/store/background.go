@@ -26,6 +26,8 @@ const (
 	// On a busy node, a compaction would take the time that moves need, and it rewrites data that may be about to leave. So with
 	// fewer runs than yieldSublevels, it pauses for yieldFor while the node moves copies.
 	yieldSublevels, yieldFor = urgentSublevels - 1, 250 * time.Millisecond
+	// A flush cannot wait so long. Until the next one is due, it pauses spreadFactor times as long as it has worked.
+	spreadFactor = 6
 	// With so many runs, a compaction without room stops the store. It would otherwise hang soon.
 	lastSublevels = 11
 	// categoryCompaction is Pebble's name for the writes of compactions.
@@ -38,6 +40,7 @@ const (
 type background struct {
 	urgent    atomic.Bool                 // they must not pause
 	sublevels atomic.Int32                // of Pebble's level 0, see judgeUrgency
+	unhurried atomic.Bool                 // a flush is in progress, no install waits for it, and the next one is not due
 	moving    atomic.Pointer[func() bool] // see YieldToMoves
 }
 
@@ -46,10 +49,13 @@ func (d *disk) YieldToMoves(moving func() bool) { d.background.moving.Store(&mov
 
 // pause pauses after a turn of work. mayYield is false for flushes, and for compactions that must free space.
 func (b *background) pause(worked time.Duration, mayYield bool) {
-	switch moving := b.moving.Load(); {
+	moving := b.moving.Load()
+	switch makesWay := b.sublevels.Load() < yieldSublevels && moving != nil && (*moving)(); {
 	case b.urgent.Load():
-	case mayYield && b.sublevels.Load() < yieldSublevels && moving != nil && (*moving)():
+	case makesWay && mayYield:
 		time.Sleep(yieldFor)
+	case makesWay && b.unhurried.Load():
+		time.Sleep(min(spreadFactor*worked, yieldFor))
 	default: // the pause is limited: between files, and while it waited for the disk, the writer did not compute
 		time.Sleep(min(worked, 2*workAtOnce))
 	}

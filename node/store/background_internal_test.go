@@ -36,10 +36,10 @@ func (f slowFile) Write(b []byte) (int, error) {
 func TestTablesAreWrittenWithPauses(t *testing.T) {
 	const writes, table = 100, "000007.sst"
 	for name, c := range map[string]struct {
-		file                        string
-		flush, urgent, moving, full bool
-		sublevels                   int32
-		pause                       time.Duration
+		file                                   string
+		flush, unhurried, urgent, moving, full bool
+		sublevels                              int32
+		pause                                  time.Duration
 	}{
 		"a compaction":        {file: table, pause: workAtOnce},
 		"an urgent one":       {file: table, urgent: true, moving: true},
@@ -47,12 +47,15 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 		"with many runs":      {file: table, moving: true, sublevels: yieldSublevels, pause: workAtOnce},
 		"on a full disk":      {file: table, moving: true, full: true, pause: workAtOnce},
 		"a flush beside them": {file: table, moving: true, flush: true, pause: workAtOnce},
+		"one that has time":   {file: table, moving: true, flush: true, unhurried: true, pause: spreadFactor * workAtOnce},
+		"one without moves":   {file: table, flush: true, unhurried: true, pause: workAtOnce},
 		"another file":        {file: "MANIFEST-000001", moving: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d, category := new(disk), categoryCompaction
 			d.space.fs = slowFS{vfs.NewMem(), workAtOnce}
 			d.space.full.Store(c.full)
+			d.background.unhurried.Store(c.unhurried)
 			d.background.urgent.Store(c.urgent)
 			d.background.sublevels.Store(c.sublevels)
 			d.YieldToMoves(func() bool { return c.moving })

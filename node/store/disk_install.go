@@ -215,6 +215,7 @@ func (n *diskInstall) commit(batch **pebble.Batch) error {
 
 // flush makes the committed batches durable.
 func (n *diskInstall) flush() error {
+	n.disk.background.unhurried.Store(false)
 	err := n.disk.flushData()
 	if err == nil {
 		n.unflushed = 0

@@ -158,6 +158,7 @@ func (d *disk) markDirty(p ring.PartitionID) {
 func (d *disk) flush(always bool) error {
 	d.flusher.flushing.Lock()
 	defer d.flusher.flushing.Unlock()
+	defer d.background.unhurried.Store(false)
 	if err := d.log.Err(); err != nil {
 		return err
 	}
@@ -233,6 +234,7 @@ func (d *disk) prepareFlush(batch *pebble.Batch, always bool) (keep wal.Boundary
 	}
 	d.dirty = d.dirty[:0]
 	clear(d.isDirty[:])
+	d.background.unhurried.Store(d.dirtyBytes >= d.flushBytes && !always && !d.space.low())
 	d.dirtyBytes, d.flushBytes = 0, halfToWhole(d.options.FlushBytes)
 	return keep, d.log.Tail(), nil
 }

@@ -179,6 +179,7 @@ func (d *disk) noteApplied(batch []Applied, origins origins) {
 		d.dirtyBytes += flushWeight(e, origins.of(i))
 	}
 	if replayed := d.replayEnds(len(batch)); replayed || d.dirtyBytes >= d.flushBytes {
+		d.background.unhurried.Store(false)
 		notify(d.flusher.full)
 	}
 }
