@@ -195,7 +195,8 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 
 // While clients send requests, moves get timePermille of a node's time, and re-replications twice that. With half of the time, a join
 // doubles the p99. Once the moves have relieved busy nodes, they may use what they have gained.
-const timePermille = 333
+// The times of concurrent snapshots add up, also while they wait for each other, so that part is more than the whole.
+const timePermille, relievedPermille = 333, 2000
 
 // olderNodesApartMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
 const olderNodesApartMicros = 16_000
@@ -226,7 +227,7 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
 		limits.TimePermille, limits.RepairTimePermille, limits.FetchesApartMicros = timePermille, 2*timePermille, olderNodesApartMicros
 		if m.throttle.relieved {
-			limits.TimePermille, limits.RepairTimePermille = 1000, 1000
+			limits.TimePermille, limits.RepairTimePermille = relievedPermille, relievedPermille
 		}
 	}
 	return limits

@@ -42,7 +42,7 @@ const (
 type throttle struct {
 	share      float64         // from throttleFloor to 1
 	creeping   bool            // it was too high during the present moves
-	relieved   bool            // at the last step, nodes were busy, but the p99 was below the usual one
+	relieved   bool            // at the last step, nodes were busy, but the p99 was under a quarter above the usual one
 	watching   bool            // at the last look, the throttle was on and there were clients
 	throttling bool            // and there were moves
 	stepped    time.Time       // when the share was last judged
@@ -94,7 +94,7 @@ func (g *throttle) look(l throttleLook) {
 	if g.threshold == 0 || l.now.Sub(g.stepped) < throttleEvery || l.fresh.requests == 0 {
 		return
 	}
-	g.stepped, g.relieved = l.now, l.busy && l.fresh.p99 < min(g.usual(), g.threshold, throttleDanger)
+	g.stepped, g.relieved = l.now, l.busy && l.fresh.p99 < min(g.usual()*5/4, g.threshold, throttleDanger)
 	slow, floored := l.fresh.slow(), l.busy && l.fresh.p99 < throttleDanger && l.settings.GetP99Micros() == 0
 	switch {
 	case floored && (slow || g.share < throttleBusyFloor):

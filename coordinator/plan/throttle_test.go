@@ -259,8 +259,8 @@ func TestMovesUseTheirRelief(t *testing.T) {
 		idle              bool
 		permille          uint32
 	}{
-		"below the usual p99":       {usual: 200 * ms, p99: 150 * ms, permille: 1000},
-		"above it":                  {usual: 200 * ms, p99: 250 * ms, permille: timePermille},
+		"below the usual p99":       {usual: 200 * ms, p99: 150 * ms, permille: relievedPermille},
+		"above it":                  {usual: 200 * ms, p99: 300 * ms, permille: timePermille},
 		"requests may soon fail":    {usual: 900 * ms, p99: 600 * ms, permille: timePermille},
 		"above an operator's limit": {usual: 200 * ms, p99: 150 * ms, guard: 100 * ms, permille: timePermille},
 		"no node is busy":           {usual: 200 * ms, p99: 150 * ms, idle: true, permille: timePermille},
