@@ -88,7 +88,7 @@ func TestPageShowsALargeCluster(t *testing.T) {
 
 	p.Click("Activity")
 	shows(".hour", "up to 98.8k/s", "up to 12/s", "up to 4.1 ms", "MiB/s")
-	shows(".busy", "carts/99/", "9,900 reads/s", "Partition 16383", "n100")
+	shows(".busy", "carts/99/", "9,900 reads/s", "Partition 16383", "4,950 writes/s on n078") // its primary
 	requireFits(t, p, "activity")
 }
 
