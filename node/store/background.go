@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
@@ -41,16 +42,33 @@ type background struct {
 	urgent    atomic.Bool                 // they must not pause
 	sublevels atomic.Int32                // of Pebble's level 0, see judgeUrgency
 	unhurried atomic.Bool                 // a flush is in progress, no install waits for it, and the next one is not due
+	added     atomic.Int32                // flushes and ingestions since that; each may have added a run
+	flushed   atomic.Int64                // when the last flush ended, in Unix nanoseconds
 	moving    atomic.Pointer[func() bool] // see YieldToMoves
 }
 
 // YieldToMoves makes compactions that can wait nearly stop while moving returns true.
 func (d *disk) YieldToMoves(moving func() bool) { d.background.moving.Store(&moving) }
 
+// noteFlush and noteIngestion are Pebble's events. So they also see the flushes of installs.
+func (b *background) noteFlush(pebble.FlushInfo) {
+	b.added.Add(1)
+	b.flushed.Store(time.Now().UnixNano())
+}
+
+func (b *background) noteIngestion(pebble.TableIngestInfo) { b.added.Add(1) }
+
+// makesWay reports whether moves go first. If flushes follow each other closely, as those of small copies do, the runs could block
+// writes within a few pauses.
+func (b *background) makesWay() bool {
+	moving := b.moving.Load()
+	return b.sublevels.Load()+b.added.Load() < yieldSublevels && time.Since(time.Unix(0, b.flushed.Load())) > 2*yieldFor &&
+		moving != nil && (*moving)()
+}
+
 // pause pauses after a turn of work. mayYield is false for flushes, and for compactions that must free space.
 func (b *background) pause(worked time.Duration, mayYield bool) {
-	moving := b.moving.Load()
-	switch makesWay := b.sublevels.Load() < yieldSublevels && moving != nil && (*moving)(); {
+	switch makesWay := b.makesWay(); {
 	case b.urgent.Load():
 	case makesWay && mayYield:
 		time.Sleep(yieldFor)
@@ -178,7 +196,9 @@ func (f *backgroundFile) writeIfRoom(b []byte) (int, error) {
 }
 
 // judgeUrgency decides whether flushes and compactions may pause. It runs after each flush, and for each snapshot.
+// flusher.flushing must be held.
 func (d *disk) judgeUrgency() {
+	defer d.background.added.Add(-d.background.added.Load())
 	d.background.sublevels.Store(d.db.Metrics().Levels[0].Sublevels)
 	d.background.urgent.Store(d.background.sublevels.Load() >= urgentSublevels)
 }

@@ -1,11 +1,13 @@
 package store
 
 import (
+	"log/slog"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 )
@@ -74,6 +76,31 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 			require.NoError(t, file.Close())
 		})
 	}
+}
+
+// Installs flush Pebble themselves. If compactions waited beside that, Pebble would soon block all writes.
+func TestAnyFlushesEndTheYieldToMoves(t *testing.T) {
+	d, o := new(disk), Options{FS: vfs.NewMem(), MemTableBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
+	d.YieldToMoves(func() bool { return true })
+	require.NoError(t, o.FS.MkdirAll("data", 0o700))
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &d.background, &space{fs: o.FS}, func(err error) { t.Error(err) })
+	require.NoError(t, err)
+	require.True(t, d.background.makesWay())
+	for range yieldSublevels {
+		require.NoError(t, db.Set([]byte("key"), nil, pebble.NoSync))
+		require.NoError(t, db.Flush())
+	}
+	require.NoError(t, db.Close())
+	require.NotZero(t, d.background.flushed.Swap(0))
+	require.False(t, d.background.makesWay(), "also long after the flushes")
+
+	synctest.Test(t, func(t *testing.T) {
+		d.background.added.Store(0)
+		d.background.noteFlush(pebble.FlushInfo{})
+		require.False(t, d.background.makesWay(), "more flushes may follow")
+		<-time.After(3 * yieldFor)
+		require.True(t, d.background.makesWay())
+	})
 }
 
 // tightFS reports free bytes, but takes only so many as are left.

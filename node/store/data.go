@@ -36,6 +36,8 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 	scheduler := newScheduler()
 	events := &pebble.EventListener{
 		BackgroundError: func(err error) { fail(err); scheduler.afterError(err) },
+		FlushEnd:        background.noteFlush,
+		TableIngested:   background.noteIngestion,
 		CompactionEnd:   scheduler.compactionEnded,
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			fail(&tablerepair.Error{Path: info.Path, Err: fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, diskio.Advice)})

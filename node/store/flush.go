@@ -80,7 +80,9 @@ func (d *disk) flushLoop(ctx context.Context) error {
 			}
 			continue
 		case <-d.flusher.moved:
+			d.flusher.flushing.Lock()
 			d.judgeUrgency()
+			d.flusher.flushing.Unlock()
 			continue
 		case <-d.flusher.full:
 		case <-timer.C:
