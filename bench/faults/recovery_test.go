@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"context"
 	"log/slog"
 	"strings"
 	"testing"
@@ -8,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/bench/internal/health"
 )
 
 // neverRestarts is a cluster whose killed members stay down.
@@ -33,4 +36,30 @@ func TestRunWithoutRecoverySaysSoAndEnds(t *testing.T) {
 		require.Error(t, reports[0].Err())
 		require.Contains(t, strings.Join(reports[0].Faults[0].Errors, "; "), "not whole 3m0s after its end: n1 is ")
 	})
+}
+
+// relapses is whole, except from the second second until healed.
+type relapses struct {
+	*fakeCluster
+	clock  Clock
+	healed time.Duration
+}
+
+func (c relapses) Whole(context.Context) (bool, string, error) {
+	return c.clock.Now() < time.Second || c.clock.Now() >= c.healed, "a table is damaged", nil
+}
+
+// A node may find damage only after the cluster has looked whole. The fault then lasts until the repair, even without a proof of its effect.
+func TestFaultLastsUntilARelapseEnds(t *testing.T) {
+	for _, healed := range []time.Duration{0, 15 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			c := relapses{newFakeCluster(), NewClock(), healed}
+			s := &strike{runner: &runner{config: Config{Cluster: c, RecoverWithin: time.Minute}, clock: c.clock, watch: health.NewWatch(c.clock.Now)}}
+			go s.watch.Run(t.Context(), askPause, c.Whole)
+			var f Fault
+			s.confirm(t.Context(), action{after: func(context.Context, *strike) (bool, string, error) { return false, "", nil }}, &f)
+			require.Empty(t, f.Errors)
+			require.InDelta(t, healed, f.Whole, float64(time.Second))
+		})
+	}
 }

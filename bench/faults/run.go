@@ -325,18 +325,14 @@ func (s *strike) confirm(ctx context.Context, a action, f *Fault) {
 	until := s.clock.Now() + confirmWithin
 	for {
 		yes, evidence, err := a.after(ctx, s)
-		if err == nil && yes {
-			f.Effective = true
-			// The cluster may have only just begun to repair the damage that a.after showed.
+		if err == nil {
+			f.Effective = yes
+			// The requests of a.after may have made a member exit, or find damage that it must now repair.
 			if missing := s.recover(ctx, a, f); missing != "" {
 				f.Errors = append(f.Errors, "not whole: "+missing)
 			}
-			f.Whole = s.clock.Now()
-		}
-		if err == nil && !yes {
-			// The requests of a.after may have made a member exit.
-			if missing := s.recover(ctx, a, f); missing != "" {
-				f.Errors = append(f.Errors, "not whole: "+missing)
+			if _, relapsed := s.watch.Noticed(f.Whole, s.clock.Now()); yes || relapsed {
+				f.Whole = s.clock.Now()
 			}
 		}
 		last := f.Effective || s.clock.Now() >= until || ctx.Err() != nil
