@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// With groups, each partition has a home group (plan_homes.go), and its copies prefer the nodes of that group. Zones, standing and room come
-// first. A copy on a node of another group is borrowed. It returns when a node at home can take it.
+// With groups, each partition has a group (plan_assign.go), and its copies prefer the nodes of that group. Zones, standing and room come
+// first. A copy on a node of another group is borrowed. It returns when a node of its own group can take it.
 
 // group is a group of nodes in the working state of Plan.
 type group struct {
 	nodes []int32
-	quota // of the partitions whose home it is
+	quota // of the partitions whose group it is
 }
 
 // addGroups finds the groups and their shares. With fewer than two that can hold partitions, the plan has no groups.
@@ -101,33 +101,33 @@ func (p *placer) classify(g *group, perZone []int) {
 	}
 }
 
-// borrowed reports whether a copy of part on node is outside its home group.
+// borrowed reports whether a copy of part on node is outside its group.
 func (p *placer) borrowed(part *placedPartition, node int32) bool {
-	return part.home != none && p.nodes[node].group != part.home
+	return part.group != none && p.nodes[node].group != part.group
 }
 
-// keepsPlace reports whether a copy may move for balance: it keeps the zones, and does not leave its home.
+// keepsPlace reports whether a copy may move for balance: it keeps the zones, and does not leave its group.
 func (p *placer) keepsPlace(part *placedPartition, from, to int32) bool {
 	return (!p.borrowed(part, to) || p.borrowed(part, from)) && p.keepsSpread(part, from, to)
 }
 
-// mayBalance is keepsPlace, but a copy may leave its home for a node whose group cannot give it its share. That waits until no other
-// copy is on its way home, because those change the loads.
+// mayBalance is keepsPlace, but a copy may leave its group for a node whose group cannot give it its share. That waits until no other
+// copy is on its way back, because those change the loads.
 func (p *placer) mayBalance(part *placedPartition, from, to int32) bool {
-	if !p.homing && (p.nodes[to].lends || p.nodes[from].overflows) {
+	if !p.returning && (p.nodes[to].lends || p.nodes[from].overflows) {
 		return p.keepsSpread(part, from, to)
 	}
 	return p.keepsPlace(part, from, to)
 }
 
-// goHome moves borrowed copies to their home groups. One move can make room for another.
-func (p *placer) goHome() {
+// returnBorrowed moves borrowed copies to their groups. One move can make room for another.
+func (p *placer) returnBorrowed() {
 	for moved := len(p.groups) > 0; moved; { // terminates: each move leaves one borrowed copy fewer
 		moved = false
 		for i := range p.partitions {
 			moved = p.returnCopy(&p.partitions[i]) || moved
 		}
-		p.homing = p.homing || moved && !p.initial
+		p.returning = p.returning || moved && !p.initial
 	}
 }
 
@@ -138,7 +138,7 @@ func (p *placer) returnCopy(part *placedPartition) bool {
 		if !p.borrowed(part, h.node) || !p.movable(part, h) {
 			return false
 		}
-		place := p.placeAtHome(part, h.node)
+		place := p.placeInGroup(part, h.node)
 		if place != none {
 			to = place
 		}
@@ -147,20 +147,20 @@ func (p *placer) returnCopy(part *placedPartition) bool {
 	if to != none {
 		p.replace(part, from.node, to)
 	}
-	part.homing = part.homing || to != none || part.enough && (!part.complete || part.evicted)
+	part.returning = part.returning || to != none || part.enough && (!part.complete || part.evicted)
 	return to != none
 }
 
-// mayReturn reports whether an ordinary copy may move home to a node that then has so many more. A copy that mayBalance has sent away
+// mayReturn reports whether an ordinary copy may move back to a node that then has so many more. A copy that mayBalance has sent away
 // returns only if both nodes stay within their bounds. Otherwise the two rules would undo each other.
-func mayReturn(borrower, home *placedNode, more int) bool {
-	return !borrower.lends && !home.overflows || borrower.copies.canGive() && home.copies.load+more <= home.copies.high
+func mayReturn(borrower, to *placedNode, more int) bool {
+	return !borrower.lends && !to.overflows || borrower.copies.canGive() && to.copies.load+more <= to.copies.high
 }
 
-// placeAtHome returns the emptiest node at home that can take the copy on from, or none.
-func (p *placer) placeAtHome(part *placedPartition, from int32) int32 {
+// placeInGroup returns the emptiest node of the group that can take the copy on from, or none.
+func (p *placer) placeInGroup(part *placedPartition, from int32) int32 {
 	best, least, giver := none, math.Inf(1), &p.nodes[from]
-	for _, to := range p.groups[part.home].nodes {
+	for _, to := range p.groups[part.group].nodes {
 		n := &p.nodes[to]
 		ratio := n.copies.ratio(1)
 		if part.large > 0 {

@@ -13,7 +13,7 @@ type rival struct {
 // the first that tells them apart decides. The last step of a move drops that copy. So a comparison must agree with the step that has
 // begun the move: otherwise the joiner leaves, and the next plan sends it again.
 var leavesFirst = [...]func(a, b rival) bool{
-	isDown, drains, crowds, yields, goesHome, hasMoreLarge, sparesLead, isOverWhileOtherLacks, canSpareBesidePrimary, sparesPrimary, isOver,
+	isDown, drains, crowds, yields, returnsBorrowed, hasMoreLarge, sparesLead, isOverWhileOtherLacks, canSpareBesidePrimary, sparesPrimary, isOver,
 	isClosed, isFuller, isJoiner,
 }
 
@@ -31,8 +31,8 @@ func yields(a, b rival) bool {
 	return !a.counts && (b.counts || !a.drains && a.copies.load > b.copies.load)
 }
 
-// goesHome agrees with goHome. The copy at home counts already.
-func goesHome(a, b rival) bool {
+// returnsBorrowed agrees with returnBorrowed. The copy in its group counts already.
+func returnsBorrowed(a, b rival) bool {
 	return a.borrowed && !b.borrowed && (a.large || mayReturn(a.placedNode, b.placedNode, 0))
 }
 

@@ -22,7 +22,7 @@ import (
 // the holder that should be its primary once all holders are in sync. That node has an offset of 10. So its share of the 99 ordinary
 // primaries falls to 17.25, and that of the others rises to 27.25. Near reads add to the offset of the node that answers them.
 //
-// With groups, each partition also has a home: the group whose nodes should hold it. A copy on another node is borrowed.
+// With groups, each partition also has a group, whose nodes should hold it. A copy on another node is borrowed.
 
 // placedNode is a member in the working state of Plan.
 type placedNode struct {
@@ -90,8 +90,8 @@ type placedPartition struct {
 	offline  bool
 
 	hot, large float64 // its weights; 0: it is ordinary
-	home       int32   // group, or none
-	homing     bool    // a copy moves there in this plan, or is moving
+	group      int32   // or none
+	returning  bool    // a copy moves there in this plan, or is moving
 	lead       int32   // of a hot partition, or none
 }
 
@@ -117,7 +117,7 @@ type placer struct {
 	hot, large   heavySet
 	movableBytes int64
 	groups       []group // nil: the plan has none
-	homing       bool    // the plan moves a copy to its home
+	returning    bool    // the plan moves a copy to its group
 }
 
 func newPlacer(settings Settings, members []Member, options PlanOptions, initial bool) (*placer, error) {
@@ -160,7 +160,7 @@ func newPlacer(settings Settings, members []Member, options PlanOptions, initial
 		if p.preferred != nil {
 			owner = p.find(p.preferred[i])
 		}
-		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, lead: none, home: none, owner: owner, enough: true, complete: true}
+		p.partitions[i] = placedPartition{id: PartitionID(i), primary: none, lead: none, group: none, owner: owner, enough: true, complete: true}
 		if options.Bytes != nil && len(options.Rooms) > 0 {
 			p.partitions[i].bytes = int64(options.Bytes(PartitionID(i)))
 		}
@@ -320,7 +320,7 @@ func (p *placer) load(partitions []Partition) {
 func (p *placer) run(t *Table) {
 	if t.Settings.GroupSize > 0 {
 		p.addGroups(t.Grouped())
-		p.chooseHomes()
+		p.assignGroups()
 	}
 	p.refill()
 	p.levelHot() // before copies are dropped, so that a copy stays that has come for its load
@@ -328,7 +328,7 @@ func (p *placer) run(t *Table) {
 	p.moveOff(ReasonDrain)
 	p.spreadZones()
 	p.moveOff(ReasonBalance) // after the zones, so that it takes no place that would add one
-	p.goHome()
+	p.returnBorrowed()
 	p.levelLarge()
 	p.moveHot()
 	p.fillLow()
@@ -353,7 +353,7 @@ func (p *placer) target(now []Partition) *Target {
 		start := len(arena)
 		for _, h := range from.holders {
 			arena = append(arena, p.nodes[h.node].replica)
-			to.Later += oneIf(from.homing && p.borrowed(from, h.node))
+			to.Later += oneIf(from.returning && p.borrowed(from, h.node))
 		}
 		to.Holders = arena[start:len(arena):len(arena)]
 		to.Primary = p.nodes[from.primary].replica

@@ -108,7 +108,7 @@ func (p *placer) cost(part *placedPartition, node int32) float64 {
 
 // pick returns the node that should get a copy of part, or none. The caller must call rank first. Nodes with ample room come
 // first, and then those with the least crowding. The copy on node leaving does not count, because it is about to move. Next are
-// nodes that receive copies for any reason, then those of the home group, then the emptiest, then those with the best rank. pick exceeds a cap only if all
+// nodes that receive copies for any reason, then those of the group, then the emptiest, then those with the best rank. pick exceeds a cap only if all
 // those nodes are at their caps.
 //
 // Only a re-replication or a drain may use a node that stands aside or yields. A re-replication does so last, because its

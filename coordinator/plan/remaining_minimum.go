@@ -10,7 +10,7 @@ import (
 //
 //   - A drain, removal or replacement: each copy of its nodes once.
 //   - More copies of each partition: the missing ones.
-//   - Groups: the copies outside the home groups of the first plan.
+//   - Groups: the copies outside the groups of the first plan.
 //   - A zone: the copies that must leave a crowded zone.
 //   - A join, an undrain, a weight or a zone: the difference between the node's copies before and after.
 

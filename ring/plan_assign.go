@@ -5,20 +5,20 @@ import (
 	"slices"
 )
 
-// The partition map stores no homes. A partition's home is the group with most of its copies, until the balance of the groups gives it
+// The partition map does not store the group of a partition. It is the one with most of its copies, until the balance of the groups gives it
 // another. The balance first chooses partitions that already have a copy in the new group. So each plan continues the moves of the last one.
 
-// chooseHomes gives each partition a home. Heavy partitions come first, as they do among nodes.
-func (p *placer) chooseHomes() {
+// assignGroups gives each partition a group. Heavy partitions come first, as they do among nodes.
+func (p *placer) assignGroups() {
 	if len(p.groups) == 0 {
 		return
 	}
 	p.setGroupBounds()
-	p.findHomes()
-	p.levelHeavyHomes(p.large.parts, func(part *placedPartition) float64 { return part.large }, func(*placedPartition) bool { return true })
-	p.levelHeavyHomes(p.hot.parts, func(part *placedPartition) float64 { return part.hot }, p.movesForLoad)
+	p.assignByCopies()
+	p.levelHeavyGroups(p.large.parts, func(part *placedPartition) float64 { return part.large }, func(*placedPartition) bool { return true })
+	p.levelHeavyGroups(p.hot.parts, func(part *placedPartition) float64 { return part.hot }, p.movesForLoad)
 	p.setGroupBounds()
-	p.levelHomes()
+	p.levelGroups()
 }
 
 // setGroupBounds is setBounds for groups.
@@ -29,8 +29,8 @@ func (p *placer) setGroupBounds() {
 		g.weight, g.offset, g.most, quotas[i] = g.fair, 0, ordinary, &g.quota
 	}
 	for _, part := range p.large.parts {
-		if part.home != none {
-			p.groups[part.home].offset += p.large.inUnits(part.large)
+		if part.group != none {
+			p.groups[part.group].offset += p.large.inUnits(part.large)
 		}
 	}
 	pourOver(quotas, ordinary)
@@ -43,21 +43,21 @@ func (p *placer) setGroupBounds() {
 // fullness is the load with one more partition, relative to the share. It ignores large partitions.
 func (g *group) fullness() float64 { return float64(g.load+1) / g.share }
 
-func (p *placer) setHome(part *placedPartition, home int32) {
-	if part.home != none {
-		p.groups[part.home].count(part.large, -1)
+func (p *placer) assignGroup(part *placedPartition, group int32) {
+	if part.group != none {
+		p.groups[part.group].count(part.large, -1)
 	}
-	p.groups[home].count(part.large, 1)
+	p.groups[group].count(part.large, 1)
 	p.promise(part, -part.bytes)
-	part.home = home
+	part.group = group
 	p.promise(part, part.bytes)
 }
 
-// promise notes the room that part still needs in its home. Otherwise several partitions would set out for a group that has room for one.
+// promise notes the room that part still needs in its group. Otherwise several partitions would set out for a group that has room for one.
 // They would return, and set out again.
 func (p *placer) promise(part *placedPartition, bytes int64) {
-	if part.home != none && p.copiesIn(part, part.home) < p.copies {
-		for _, i := range p.groups[part.home].nodes {
+	if part.group != none && p.copiesIn(part, part.group) < p.copies {
+		for _, i := range p.groups[part.group].nodes {
 			p.nodes[i].promised += bytes * int64(oneIf(!part.holds(i)))
 		}
 	}
@@ -71,13 +71,13 @@ func (p *placer) copiesIn(part *placedPartition, group int32) (count int) {
 	return count
 }
 
-// findHomes chooses the group with the most copies. Among equal groups, the emptiest wins, so the clear cases go first. A partition without
+// assignByCopies chooses the group with the most copies. Among equal groups, the emptiest wins, so the clear cases go first. A partition without
 // a copy in any group goes to the group of its preferred node if that has room.
-func (p *placer) findHomes() {
+func (p *placer) assignByCopies() {
 	for least := p.copies; least >= 0; least-- {
 		for i := range p.partitions {
 			part := &p.partitions[i]
-			if part.offline || part.home != none {
+			if part.offline || part.group != none {
 				continue
 			}
 			best, most := none, 0
@@ -92,13 +92,13 @@ func (p *placer) findHomes() {
 				best = g
 			}
 			if best != none && most >= least {
-				p.setHome(part, best)
+				p.assignGroup(part, best)
 			}
 		}
 	}
 	for i := range p.partitions {
-		if part := &p.partitions[i]; !part.offline && part.home == none {
-			p.setHome(part, p.emptiest(p.allGroups(part), func(int32) bool { return true }))
+		if part := &p.partitions[i]; !part.offline && part.group == none {
+			p.assignGroup(part, p.emptiest(p.allGroups(part), func(int32) bool { return true }))
 		}
 	}
 }
@@ -142,10 +142,10 @@ func (p *placer) emptiest(groups iter.Seq[int32], may func(int32) bool) int32 {
 	return best
 }
 
-// mayMoveTo reports whether a group can become the new home of part: the move has begun or can begin, and the group has a place for each
+// mayMoveTo reports whether a group can become the new group of part: the move has begun or can begin, and the group has a place for each
 // copy.
 func (p *placer) mayMoveTo(part *placedPartition, to int32) bool {
-	if to == part.home || !part.complete && p.copiesIn(part, to) == 0 {
+	if to == part.group || !part.complete && p.copiesIn(part, to) == 0 {
 		return false
 	}
 	places := 0
@@ -160,8 +160,8 @@ func (p *placer) mayMoveTo(part *placedPartition, to int32) bool {
 	return places >= p.copies
 }
 
-// levelHeavyHomes evens out heavy partitions among the groups.
-func (p *placer) levelHeavyHomes(parts []*placedPartition, weight func(*placedPartition) float64, moves func(*placedPartition) bool) {
+// levelHeavyGroups evens out heavy partitions among the groups.
+func (p *placer) levelHeavyGroups(parts []*placedPartition, weight func(*placedPartition) float64, moves func(*placedPartition) bool) {
 	if len(parts) == 0 {
 		return
 	}
@@ -170,8 +170,8 @@ func (p *placer) levelHeavyHomes(parts []*placedPartition, weight func(*placedPa
 		s.bins[i].fair = p.weightOfShare(p.groups[i].fair)
 	}
 	for _, part := range parts {
-		if part.home != none {
-			s.put(part, part.home)
+		if part.group != none {
+			s.put(part, part.group)
 		}
 	}
 	for _, groupsOf := range []func(*placedPartition) iter.Seq[int32]{p.groupsWithCopies, p.allGroups} {
@@ -187,45 +187,45 @@ func (p *placer) levelHeavyHomes(parts []*placedPartition, weight func(*placedPa
 			})
 			if found {
 				s.move(next)
-				p.setHome(next.part, next.to)
+				p.assignGroup(next.part, next.to)
 			}
 			return found
 		})
 	}
 }
 
-// levelHomes brings the groups within their bounds, with ordinary partitions. It fills the low groups from the fullest ones, and then drains
+// levelGroups brings the groups within their bounds, with ordinary partitions. It fills the low groups from the fullest ones, and then drains
 // the groups above their caps.
-func (p *placer) levelHomes() {
+func (p *placer) levelGroups() {
 	low, tight, high := func(g *group) int { return g.low }, func(g *group) int { return g.tight }, func(g *group) int { return g.high }
 	share := func(g *group) int { return int(g.share) }
 	var ordinary []*placedPartition
 	for i := range p.partitions {
-		if part := &p.partitions[i]; part.home != none && part.large == 0 && part.hot == 0 {
+		if part := &p.partitions[i]; part.group != none && part.large == 0 && part.hot == 0 {
 			ordinary = append(ordinary, part)
 		}
 	}
-	// A partition with borrowed copies has to move some in any case, so its new home costs least.
-	slices.SortStableFunc(ordinary, func(a, b *placedPartition) int { return p.copiesIn(a, a.home) - p.copiesIn(b, b.home) })
+	// A partition with borrowed copies has to move some in any case, so its new group costs least.
+	slices.SortStableFunc(ordinary, func(a, b *placedPartition) int { return p.copiesIn(a, a.group) - p.copiesIn(b, b.group) })
 	type round struct{ above, below func(*group) int } // of the giver, and of the taker
 	for _, rounds := range [][]round{{{high, low}, {tight, low}, {share, low}, {low, low}}, {{high, tight}, {high, high}}} {
 		for _, groupsOf := range []func(*placedPartition) iter.Seq[int32]{p.groupsWithCopies, p.preferredGroup, p.allGroups} {
 			for _, r := range rounds {
-				p.rehome(ordinary, groupsOf, func(g *group) bool { return g.load > r.above(g) }, func(g *group) bool { return g.load < r.below(g) })
+				p.reassign(ordinary, groupsOf, func(g *group) bool { return g.load > r.above(g) }, func(g *group) bool { return g.load < r.below(g) })
 			}
 		}
 	}
 }
 
-func (p *placer) rehome(parts []*placedPartition, groupsOf func(*placedPartition) iter.Seq[int32], gives, takes func(*group) bool) {
+func (p *placer) reassign(parts []*placedPartition, groupsOf func(*placedPartition) iter.Seq[int32], gives, takes func(*group) bool) {
 	anyTakes := func() bool { return slices.ContainsFunc(p.groups, func(g group) bool { return takes(&g) }) }
 	for i, wanted := 0, anyTakes(); wanted && i < len(parts); i++ {
 		part := parts[i]
-		if !gives(&p.groups[part.home]) {
+		if !gives(&p.groups[part.group]) {
 			continue
 		}
 		if to := p.emptiest(groupsOf(part), func(g int32) bool { return takes(&p.groups[g]) && p.mayMoveTo(part, g) }); to != none {
-			p.setHome(part, to)
+			p.assignGroup(part, to)
 			wanted = anyTakes()
 		}
 	}
