@@ -124,8 +124,6 @@ func (o *outgoing) run() (err error) {
 		return err
 	}
 	sum, chunk := newItemSum(), new(kringv1.SnapshotChunk)
-	pace := n.budget.Begin(o.id)
-	defer pace.End()
 	var items []store.Item
 	for {
 		began := time.Now()
@@ -146,7 +144,7 @@ func (o *outgoing) run() (err error) {
 		if err := o.send(chunk); err != nil || chunk.Last {
 			return err
 		}
-		pace.Yield(o.stream.Context(), chunk.SizeVT(), worked)
+		n.budget.Yield(o.stream.Context(), o.id, chunk.SizeVT(), worked)
 		chunk = &kringv1.SnapshotChunk{Items: chunk.Items}
 	}
 }

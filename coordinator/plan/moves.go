@@ -30,6 +30,7 @@ type Moves struct {
 	nodes          map[ring.NodeID]*movingNode
 	clients        clientWindow
 	throttle       throttle
+	demand         demand
 	moved          time.Time // when a move was last reported
 	looked         time.Time
 	throttled      time.Time // when the throttle last looked
@@ -46,6 +47,7 @@ type Moves struct {
 type movingNode struct {
 	boot     uint64
 	at       time.Time
+	load     *kringv1.Load
 	received meter
 	times    moveTimes
 	incoming map[ring.PartitionID]*incomingMove
@@ -67,7 +69,7 @@ func (m *Moves) Forget(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.nodes)
-	m.throttle, m.throttled, m.limit = throttle{share: 1}, time.Time{}, limit{}
+	m.throttle, m.demand, m.throttled, m.limit = throttle{share: 1}, demand{}, time.Time{}, limit{}
 	m.moved, m.looked, m.version, m.recent, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
 	m.clients.forget(now)
 	m.pace.forget()
@@ -90,7 +92,7 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 		n = &movingNode{boot: req.GetBootCount()}
 		m.nodes[id] = n
 	}
-	n.at = now
+	n.at, n.load = now, req.GetLoad()
 	n.received.add(now, req.GetTransferBytesReceived())
 	n.times.add(req, now)
 	told := req.GetTransfers()
@@ -144,6 +146,13 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	if now.Sub(m.throttled) < movesEvery {
 		return
 	}
+	var loads []*kringv1.Load
+	for _, n := range m.nodes {
+		if now.Sub(n.at) <= moveForgets {
+			loads = append(loads, n.load)
+		}
+	}
+	m.demand.look(loads, m.throttle.throttling)
 	m.throttled, m.recent, m.limit = now, m.clients.waited(time.Time{}, now, 0), m.findLimit(now)
 	m.throttle.look(throttleLook{
 		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
@@ -193,11 +202,6 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 	return rereplications, needs
 }
 
-// While clients send requests, moves get timePermille of a node's time, and re-replications twice that. With half of the time, a join
-// doubles the p99. Once the moves have relieved busy nodes, they may use what they have gained.
-// The times of concurrent snapshots add up, also while they wait for each other, so that part is more than the whole.
-const timePermille, relievedPermille = 333, 2000
-
 // olderNodesApartMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
 const olderNodesApartMicros = 16_000
 
@@ -225,10 +229,15 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	if m.throttle.watching {
 		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
 		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
-		limits.TimePermille, limits.RepairTimePermille, limits.FetchesApartMicros = timePermille, 2*timePermille, olderNodesApartMicros
-		if m.throttle.relieved {
-			limits.TimePermille, limits.RepairTimePermille = relievedPermille, relievedPermille
+		permille := float64(timePermille)
+		if n := m.nodes[id]; n != nil && m.throttle.floored {
+			permille += m.demand.spare(n.load)
 		}
+		if m.limit.busy {
+			permille *= m.demand.left()
+		}
+		limits.TimePermille, limits.RepairTimePermille = uint32(permille), uint32(rereplicationTime*permille)
+		limits.FetchesApartMicros = olderNodesApartMicros
 	}
 	return limits
 }

@@ -30,8 +30,8 @@ const (
 	throttleBusyFloor = 0.4
 	throttleDanger    = 500 * time.Millisecond
 
-	// A missing copy is a risk, so the threshold is higher by this factor during re-replications.
-	rereplicationTolerance = 2
+	// A missing copy is a risk, so re-replications have a higher threshold, by this factor, and a higher first share.
+	rereplicationTolerance, rereplicationBegin = 2, 1.0 / 4
 )
 
 // throttle finds the share of the rate limit that moves may use, as TCP finds its window. The share doubles at each step until client
@@ -42,7 +42,7 @@ const (
 type throttle struct {
 	share      float64         // from throttleFloor to 1
 	creeping   bool            // it was too high during the present moves
-	relieved   bool            // at the last step, nodes were busy, but the p99 was under a quarter above the usual one
+	floored    bool            // at the last step, throttleBusyFloor held
 	watching   bool            // at the last look, the throttle was on and there were clients
 	throttling bool            // and there were moves
 	stepped    time.Time       // when the share was last judged
@@ -84,20 +84,22 @@ func (g *throttle) look(l throttleLook) {
 	g.watching = !l.settings.GetOff() && l.recent.perSecond >= least
 	if !g.watching || !g.throttling || !l.moving {
 		g.throttling, g.stepped, g.threshold, g.share, g.creeping = g.watching && l.moving, l.now, 0, throttleBegin, false
-		g.relieved = false
+		g.floored = false
 		if !g.watching {
 			g.share = 1
 		}
 		return
 	}
+	if l.need > needMove && !g.creeping {
+		g.share = max(g.share, rereplicationBegin)
+	}
 	g.threshold = g.allowed(l)
 	if g.threshold == 0 || l.now.Sub(g.stepped) < throttleEvery || l.fresh.requests == 0 {
 		return
 	}
-	g.stepped, g.relieved = l.now, l.busy && l.fresh.p99 < min(g.usual()*5/4, g.threshold, throttleDanger)
-	slow, floored := l.fresh.slow(), l.busy && l.fresh.p99 < throttleDanger && l.settings.GetP99Micros() == 0
-	switch {
-	case floored && (slow || g.share < throttleBusyFloor):
+	g.stepped, g.floored = l.now, l.busy && l.fresh.p99 < throttleDanger && l.settings.GetP99Micros() == 0
+	switch slow := l.fresh.slow(); {
+	case g.floored && (slow || g.share < throttleBusyFloor):
 		g.share, g.creeping = min(max(g.share/2, throttleBusyFloor), g.share*2), g.creeping || slow
 	case slow:
 		g.share, g.creeping = max(g.share/2, throttleFloor), true

@@ -252,27 +252,12 @@ func TestThrottleReturnsAfterAFalseAlarm(t *testing.T) {
 	require.Greater(t, shares[len(shares)-1], 0.9)
 }
 
-func TestMovesUseTheirRelief(t *testing.T) {
-	const ms = time.Millisecond
-	for name, c := range map[string]struct {
-		usual, p99, guard time.Duration
-		idle              bool
-		permille          uint32
-	}{
-		"below the usual p99":       {usual: 200 * ms, p99: 150 * ms, permille: relievedPermille},
-		"above it":                  {usual: 200 * ms, p99: 300 * ms, permille: timePermille},
-		"requests may soon fail":    {usual: 900 * ms, p99: 600 * ms, permille: timePermille},
-		"above an operator's limit": {usual: 200 * ms, p99: 150 * ms, guard: 100 * ms, permille: timePermille},
-		"no node is busy":           {usual: 200 * ms, p99: 150 * ms, idle: true, permille: timePermille},
-	} {
-		m, clients := NewMoves(), clientWait{requests: 100, perSecond: 100, p99: c.p99}
-		m.settings, m.throttle.calm = &kringv1.Rebalance{}, []time.Duration{c.usual}
-		for second := range int64(2) {
-			m.throttle.look(throttleLook{
-				now: time.Unix(second, 0), settings: &kringv1.Guard{P99Micros: uint64(c.guard.Microseconds())}, moving: true, busy: !c.idle,
-				recent: clients, fresh: clients,
-			})
+func TestRereplicationsBeginFaster(t *testing.T) {
+	for need, share := range map[need]float64{needMove: 1.0 / 16, needRereplication: 1.0 / 4} {
+		var g throttle
+		for range 2 {
+			g.look(throttleLook{now: movesBegun, moving: true, need: need, recent: clientWait{perSecond: 100}})
 		}
-		require.Equal(t, c.permille, m.Limits("n1").GetTimePermille(), name)
+		require.InEpsilon(t, share, g.share, 1e-9)
 	}
 }

@@ -25,6 +25,9 @@ const (
 	decisionTakes = 0.003               // on each node
 	writtenBytes  = 512                 // by a request: half of them write 1 KiB
 
+	surgeTakes             = 0.4     // of a node's time, like a garbage collection beside a flush
+	surgeLasts, surgeEvery = 15, 120 // looks
+
 	baseLatency    = 0.005
 	clientsTimeout = 2.0
 	snapshotWindow = 1 << 20 // bytes that a snapshot may have in the queue of a link
@@ -37,12 +40,14 @@ type capacity struct {
 	w         *world
 	moves     *plan.Moves
 	copyBytes float64
+	surges    bool
 	rates     []float64               // requests a second, by partition
 	links     map[ring.NodeID]float64 // bytes a second that a node can receive; absent: any number
 
 	// For ablations:
-	tamper               func(*kringv1.TransferLimits)
-	ungathered, hidesCPU bool
+	tamper     func(*kringv1.TransferLimits)
+	hide       func(*kringv1.HeartbeatRequest)
+	ungathered bool
 
 	nodes     map[ring.NodeID]*busyNode
 	transfers map[moveKey]*transfer
@@ -52,10 +57,11 @@ type capacity struct {
 }
 
 type busyNode struct {
-	queue, latency float64 // seconds
-	moving, used   float64 // parts of its time in the last look
-	times          kringv1.MoveTimes
-	limits         *kringv1.TransferLimits
+	queue, latency     float64 // seconds
+	requests, inFlight float64 // as a primary: a second, and at once
+	moving, used       float64 // parts of its time in the last look
+	times              kringv1.MoveTimes
+	limits             *kringv1.TransferLimits
 }
 
 type transfer struct {
@@ -226,9 +232,13 @@ func (c *capacity) serve(linkQueues map[ring.NodeID]float64) {
 		}
 	}
 	step := lookEvery.Seconds()
-	for _, m := range t.Members {
+	for i, m := range t.Members {
 		n := c.node(m.Node)
 		used := busy[m.Node] + n.moving + float64(c.decisions)*decisionTakes/step
+		if c.surges && (c.w.steps+i*surgeEvery/3)%surgeEvery < surgeLasts {
+			used += surgeTakes
+		}
+		n.requests, n.inFlight = requests[m.Node], 0
 		n.queue = max(n.queue+(used-1)*step, 0)
 		if n.queue > clientsTimeout {
 			c.phase.failed += (n.queue - clientsTimeout) / max(busy[m.Node], 1) * requests[m.Node]
@@ -247,6 +257,7 @@ func (c *capacity) report() {
 		for _, r := range c.w.living(t.Partitions[i].InSync) {
 			slowest = max(slowest, c.node(r.Node).latency)
 		}
+		c.node(t.Partitions[i].Primary.Node).inFlight += c.rates[i] * slowest
 		counts[slowest] += c.rates[i] * step
 	}
 	latency := &kringv1.LatencyCounts{OverMillis: uint64(lookEvery.Milliseconds())}
@@ -263,13 +274,15 @@ func (c *capacity) report() {
 	}
 	for _, m := range t.Members {
 		n := c.node(m.Node)
-		if c.hidesCPU {
-			n.used = 0
-		}
-		c.moves.Heard(&kringv1.HeartbeatRequest{
+		beat := &kringv1.HeartbeatRequest{
 			Id: string(m.Node), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, Transfers: incoming[m.Node], MoveTimes: &n.times,
 			Delays: &kringv1.Delays{CpuPercent: uint32(100 * min(n.used, 1))},
-		}, c.w.now)
+			Load:   &kringv1.Load{ReadsPerSecond: n.requests, InFlight: uint32(n.inFlight)},
+		}
+		if c.hide != nil {
+			c.hide(beat)
+		}
+		c.moves.Heard(beat, c.w.now)
 	}
 }
 

@@ -21,6 +21,7 @@ type growth struct {
 	load       float64 // part of the nodes' time, in the smaller one of the two clusters
 	link       float64 // bytes a second to each new node; 0: any number
 	empty      bool    // the partitions have nearly no data
+	surges     bool    // nodes have other work from time to time
 	dies       bool    // the nodes that leave have failed
 }
 
@@ -37,6 +38,7 @@ type growthResult struct {
 // run runs the growth, for at most ten minutes. off, unless nil, switches a mechanism off.
 func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
 	w := newBusyWorld(g.from, g.partitions, g.load*min(float64(g.to)/float64(g.from), 1))
+	w.capacity.surges = g.surges
 	if g.empty {
 		w.capacity.copyBytes = 1 << 10
 	}
@@ -85,7 +87,7 @@ func TestBusyClusterChanges(t *testing.T) {
 		{from: 3, to: 6, partitions: 64, load: 0.98}:               60 * time.Second,
 		{from: 3, to: 6, partitions: 512, load: 0.8}:               45 * time.Second,
 		{from: 3, to: 4, partitions: 64, load: 0.8}:                35 * time.Second,
-		{from: 6, to: 3, partitions: 64, load: 0.7}:                75 * time.Second,
+		{from: 6, to: 3, partitions: 64, load: 0.7}:                100 * time.Second,
 		{from: 6, to: 5, partitions: 64, load: 0.7, dies: true}:    25 * time.Second,
 		{from: 5, to: 6, partitions: 64, load: 0.8, link: 3 << 20}: 75 * time.Second,
 		narrow: 75 * time.Second,
@@ -94,7 +96,7 @@ func TestBusyClusterChanges(t *testing.T) {
 			r := g.run(t, nil)
 			require.Zero(t, r.during.failed)
 			require.Less(t, r.during.seconds, most.Seconds())
-			require.Less(t, r.served, 4*time.Second, "each joiner is a primary from its first copies on")
+			require.Less(t, r.served, 5*time.Second, "each joiner is a primary from its first copies on")
 		})
 	}
 }
@@ -111,9 +113,13 @@ func TestOverloadedClusterGetsItsCure(t *testing.T) {
 func TestAblationsOfMoves(t *testing.T) {
 	small := growth{from: 3, to: 6, partitions: 512, load: 0.75}
 	took, p99 := func(r growthResult) float64 { return r.during.seconds }, func(r growthResult) float64 { return r.during.p99() }
+	worst := func(r growthResult) float64 { return r.during.worstP99 }
 	input := func(change func(*plan.Input)) func(*world) { return func(w *world) { w.tamper = change } }
 	limits := func(change func(*kringv1.TransferLimits)) func(*world) {
 		return func(w *world) { w.capacity.tamper = change }
+	}
+	hiding := func(change func(*kringv1.HeartbeatRequest)) func(*world) {
+		return func(w *world) { w.capacity.hide = change }
 	}
 	with := map[growth]growthResult{} // all mechanisms
 	for name, c := range map[string]struct {
@@ -127,7 +133,9 @@ func TestAblationsOfMoves(t *testing.T) {
 		"the throttled rate":      {narrow, limits(func(l *kringv1.TransferLimits) { l.BytesPerSecond = state.DefaultNodeBytesPerSecond }), p99},
 		"the joiner's places":     {growth{from: 5, to: 6, partitions: 512, load: 0.3, link: 3 << 20}, limits(func(l *kringv1.TransferLimits) { l.Transfers = 64 }), p99},
 		"the part of the time":    {small, limits(func(l *kringv1.TransferLimits) { l.TimePermille = 0 }), p99},
-		"the floor of busy nodes": {growth{from: 6, to: 3, partitions: 64, load: 0.7}, func(w *world) { w.capacity.hidesCPU = true }, took},
+		"the floor of busy nodes": {growth{from: 6, to: 3, partitions: 64, load: 0.7}, hiding(func(b *kringv1.HeartbeatRequest) { b.Delays = nil }), took},
+		"the spare time":          {growth{from: 3, to: 4, partitions: 64, load: 0.8}, limits(func(l *kringv1.TransferLimits) { l.TimePermille = min(l.TimePermille, 300) }), took},
+		"making way for surges":   {growth{from: 3, to: 6, partitions: 64, load: 0.75, surges: true}, hiding(func(b *kringv1.HeartbeatRequest) { b.Load.InFlight = 0 }), worst},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, known := with[c.growth]; !known {

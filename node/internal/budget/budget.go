@@ -44,8 +44,7 @@ type Budget struct {
 	changed chan struct{}           // closed and replaced when the limits change
 	moves   buckets
 	repairs buckets
-	sending []*Snapshot // oldest first
-	used    time.Time   // until when the last chunk of a snapshot pauses
+	used    time.Time // until when the last chunk of a snapshot pauses
 
 	waited, paused, worked, received atomic.Int64 // see Times
 }
@@ -61,16 +60,13 @@ type bucket struct {
 }
 
 // debt returns how long b stays overdrawn.
-func (b *bucket) debt(now time.Time) time.Duration { return b.until(now, 0) }
-
-// until returns how long it takes until b has saved its rate for so long.
-func (b *bucket) until(now time.Time, saved time.Duration) time.Duration {
+func (b *bucket) debt(now time.Time) time.Duration {
 	b.owed, b.at = max(b.owed-b.rate*now.Sub(b.at).Seconds(), -b.rate*b.savedFor.Seconds()), now
 	if b.rate == 0 {
 		b.owed = 0
 		return 0
 	}
-	return max(time.Duration(b.owed/b.rate*float64(time.Second))+saved, 0)
+	return max(time.Duration(b.owed/b.rate*float64(time.Second)), 0)
 }
 
 func (b *bucket) setRate(rate float64, savedFor time.Duration, now time.Time) {
@@ -177,7 +173,15 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 // Yield pauses after the work on one chunk, until that work is within the moves' part of the time. The work includes waits for the
 // disk and for a processor, so the pause grows with the node's load. The pauses of all snapshots add up.
 func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, bytes int, worked time.Duration) {
-	b.pause(ctx, b.spend(id, bytes, worked), nil)
+	pause, began := b.spend(id, bytes, worked), time.Now()
+	if pause <= 0 {
+		return
+	}
+	select {
+	case <-ctx.Done():
+	case <-time.After(pause):
+	}
+	b.paused.Add(int64(time.Since(began)))
 }
 
 // spend takes time from the budget, and returns the pause that is due.
@@ -191,20 +195,6 @@ func (b *Budget) spend(id ring.PartitionID, bytes int, worked time.Duration) tim
 	b.used = now.Add(pause)
 	b.worked.Add(int64(worked))
 	return pause
-}
-
-// pause waits for d, or until ended is closed.
-func (b *Budget) pause(ctx context.Context, d time.Duration, ended <-chan struct{}) {
-	if d <= 0 {
-		return
-	}
-	began := time.Now()
-	select {
-	case <-ctx.Done():
-	case <-ended:
-	case <-time.After(d):
-	}
-	b.paused.Add(int64(time.Since(began)))
 }
 
 // InUse reports whether moves take their part of the time beside clients. Other background work then makes way, because it would

@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -199,40 +198,4 @@ func TestOverloadedNodeStillMoves(t *testing.T) {
 		<-time.After(inUseFor)
 		require.False(t, b.InUse())
 	})
-}
-
-// Three snapshots each need 2 s of the budget.
-func TestOldestSnapshotEndsFirst(t *testing.T) {
-	for name, tc := range map[string]struct {
-		joinerOfFirst time.Duration // takes for each chunk
-		ends          []float64
-	}{
-		"equal joiners":  {0, []float64{2, 4, 6}},
-		"a slow joiner":  {20 * time.Millisecond, []float64{10.5, 2.5, 5}},
-		"a stuck joiner": {10 * time.Second, []float64{5000.5, 2, 4}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				b, began, ends := New(), time.Now(), make([]float64, 3)
-				b.Tell(&kringv1.TransferLimits{TimePermille: 250})
-				var moves sync.WaitGroup
-				for i, joiner := range []time.Duration{tc.joinerOfFirst, 0, 0} {
-					s := b.Begin(ring.PartitionID(i))
-					moves.Go(func() {
-						defer s.End()
-						for range 500 {
-							<-time.After(time.Millisecond + joiner)
-							paused := time.Now()
-							s.Yield(t.Context(), busyChunkBytes, time.Millisecond)
-							assert.Less(t, time.Since(paused), 2*longestPause, "the joiner sees progress")
-						}
-						ends[i] = time.Since(began).Seconds()
-					})
-					<-time.After(time.Microsecond)
-				}
-				moves.Wait()
-				require.InEpsilonSlice(t, tc.ends, ends, 0.2, "%v", ends)
-			})
-		})
-	}
 }
