@@ -56,6 +56,9 @@ func neighbours(t *ring.Table, self ring.Replica) map[ring.Replica]bool {
 // sharers returns the replicas that share a partition with self. It may stop when it has found enough.
 func sharers(t *ring.Table, self ring.Replica, enough int) map[ring.Replica]bool {
 	found := make(map[ring.Replica]bool)
+	if t.Holds(self) {
+		enough = min(enough, len(t.Members)-1) // in a small cluster, the first partitions name all others
+	}
 	// A map of StoreIDs is much faster than one of Replicas, and there are thousands of look-ups here.
 	seen := map[ring.StoreID]bool{self.Store: true}
 	for i := 0; i < len(t.Partitions) && len(found) < enough; i++ {

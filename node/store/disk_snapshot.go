@@ -51,7 +51,7 @@ func (d *disk) Snapshot(id ring.PartitionID) (Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.bytes, err = d.size(id, s.generation); err != nil {
+	if s.bytes, err = d.size(id, s.generation, spaceData); err != nil { // the other spaces are small, but cost as much to estimate
 		return nil, firstError(d.distrust(err), s.release())
 	}
 	return s, nil
@@ -214,17 +214,17 @@ func (d *disk) Size(id ring.PartitionID) uint64 {
 		return 0
 	}
 	defer d.open.RUnlock()
-	n, err := d.size(id, d.generation(id))
+	n, err := d.size(id, d.generation(id), generationSpaces[:]...)
 	if d.distrust(err) != nil {
 		return 0
 	}
 	return n
 }
 
-// size estimates the disk space of a generation.
-func (d *disk) size(id ring.PartitionID, generation uint32) (uint64, error) {
+// size estimates the disk space of a generation's value files, and of its records in some key spaces.
+func (d *disk) size(id ring.PartitionID, generation uint32, spaces ...byte) (uint64, error) {
 	all := d.sizes.of(place(id, generation))
-	for _, space := range generationSpaces {
+	for _, space := range spaces {
 		prefix := appendPrefix(nil, space, id, generation)
 		n, err := d.db.EstimateDiskUsage(prefix, prefixEnd(prefix))
 		if err := d.unlessConfined(diskio.DataError(err)); err != nil {
