@@ -23,6 +23,7 @@ import (
 // TestDemonstration clicks through what `make run` shows: sample traffic, a join, a kill, a return and a removal.
 func TestDemonstration(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	data := filepath.Join(t.TempDir(), "cluster")
 	d := openDashboard(t, browser.Open(t), startDev(t, "--processes", "--data", data))
 	d.Click("Start traffic")

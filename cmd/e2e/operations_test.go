@@ -23,6 +23,7 @@ const drainWithin = 2 * time.Minute
 // cluster must refuse its directory.
 func TestDrainAndRemove(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	const leaving = "n4"
 	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 4, Gateways: 2})
 	n := min(keyCount(t), 2000)

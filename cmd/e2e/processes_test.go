@@ -23,6 +23,7 @@ const callers = 32
 
 func TestProcesses(t *testing.T) {
 	skipIfShort(t)
+	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2})
 	n := keyCount(t)
 	for _, step := range []struct {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -85,6 +86,41 @@ func (u *upgradable) underLoad(t *testing.T, gateway int, old bool, ids ...strin
 func TestUpgradeFromTheFirstRelease(t *testing.T) { testUpgrade(t, firstRelease) }
 
 func TestUpgradeFromTheNewestRelease(t *testing.T) { testUpgrade(t, newestRelease) }
+
+// TestMovesBetweenReleases lets an old and a new node join under load. Each must get copies from both releases.
+func TestMovesBetweenReleases(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	released, dir := releasedBinary(t, newestRelease), t.TempDir()
+	kring, err := binary()
+	require.NoError(t, err)
+	layout, err := local.NewTopology(local.Request{Coordinators: 1, Nodes: 5, Gateways: 1, Partitions: 64, Dir: dir})
+	require.NoError(t, err)
+	f := startLaidOut(t, dir, layout, local.Processes{
+		Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members)),
+		Adapt: func(m local.Member, c *local.Command) {
+			if m.ID == "n1" || m.ID == "n4" {
+				c.Binary = released
+			}
+			expectNodes(layout, c, 2)
+		},
+	}, "n4", "n5")
+	n := keyCount(t)
+	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))
+	load := startLoad(t, f.store, evenMix)
+	require.NoError(t, f.Start("n4"))
+	require.NoError(t, f.Start("n5"))
+	f.waitEven(t, []string{"n1", "n2", "n3", "n4", "n5"})
+	requireNoneFailed(t, f.endAndDelete(t, load))
+	f.readAll(t, 0, n, 0)
+	f.audit(t, n)
+	for _, joiner := range []string{"n4", "n5"} {
+		log, err := os.ReadFile(filepath.Join(f.logs, joiner+".log"))
+		require.NoError(t, err)
+		require.Regexp(t, `snapshot taken in.* from=n[14] `, string(log))
+		require.Regexp(t, `snapshot taken in.* from=n[235] `, string(log))
+	}
+}
 
 // testUpgrade upgrades a cluster of a release under load, one member at a time. No request may fail. Members can return
 // to that release until the cluster level is raised.
