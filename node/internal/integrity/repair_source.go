@@ -20,6 +20,9 @@ import (
 
 const repairCallTimeout = 5 * time.Second
 
+// errStray means that a damaged copy gets no more entries, so the newer records of other replicas do not fit it.
+var errStray = errors.New("this copy is no longer in use; the repair continues when the node has deleted it, or has joined the partition again")
+
 // repairSource fetches data from other nodes during one attempt of a repair. It makes one call at a time.
 type repairSource struct {
 	node    *Config
@@ -104,13 +107,14 @@ func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.P
 	if p == nil || s.checker.disk == nil {
 		return page, fmt.Errorf("partition %d cannot be repaired here", r.Partition)
 	}
-	others := othersInSync(t, p, s.node.Self())
+	self := s.node.Self()
+	others, stray := othersInSync(t, p, self), !p.IsInSync(self) && !p.IsJoining(self)
 	failure, old := errors.New("no other replica is in sync"), 0
 	for _, m := range others {
-		page, err = s.rangeFrom(ctx, m, r)
+		page, err = s.rangeFrom(ctx, m, r, stray)
 		switch {
-		case err == nil:
-			return page, nil
+		case err == nil || errors.Is(err, errStray):
+			return page, err
 		case isOldRelease(err):
 			old++
 		default:
@@ -123,7 +127,7 @@ func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.P
 	return page, failure
 }
 
-func (s *repairSource) rangeFrom(ctx context.Context, m *ring.Member, r repair.Range) (page repair.Page, err error) {
+func (s *repairSource) rangeFrom(ctx context.Context, m *ring.Member, r repair.Range, stray bool) (page repair.Page, err error) {
 	c := s.checker
 	err = s.call(ctx, m, func(ctx context.Context, conn *grpc.ClientConn) error {
 		resp, err := kringv1.NewCheckServiceClient(conn).ReadRange(ctx, &kringv1.ReadRangeRequest{
@@ -136,6 +140,9 @@ func (s *repairSource) rangeFrom(ctx context.Context, m *ring.Member, r repair.R
 		page = repair.Page{Next: resp.GetNext(), Applied: resp.GetApplied()}
 		for _, item := range resp.GetItems() {
 			page.Items = append(page.Items, repair.Item{Key: item.GetKey(), Value: item.GetValue()})
+		}
+		if stray && page.Applied > c.disk.LastApplied(r.Partition) {
+			return errStray
 		}
 		if err := c.awaitApplied(ctx, r.Partition, page.Applied); err != nil {
 			return fmt.Errorf("the copy here has not caught up with it: %w", err)
