@@ -94,7 +94,8 @@ func pick(boots []Member) Member {
 }
 
 // runningOf returns the newest boot at each address, in the order in which the addresses became known. It drops the
-// boots that did not answer, unless none did.
+// boots that did not answer, unless none did, and then likewise those that belong to no cluster yet. The order alone would not
+// do: if gossip has taken the member for dead, it may know a process with an empty directory for longer.
 func runningOf(live []Member) []Member {
 	newest := make(map[string]Member, len(live))
 	for _, m := range live {
@@ -110,14 +111,20 @@ func runningOf(live []Member) []Member {
 		}
 		newest[m.Address] = m
 	}
-	running := slices.Collect(maps.Values(newest))
-	if slices.ContainsFunc(running, func(m Member) bool { return !m.silent }) {
-		running = slices.DeleteFunc(running, func(m Member) bool { return m.silent })
-	}
+	running := prefer(slices.Collect(maps.Values(newest)), func(m Member) bool { return !m.silent })
+	running = prefer(running, func(m Member) bool { return m.cluster != 0 })
 	slices.SortFunc(running, func(a, b Member) int {
 		return cmp.Or(a.held.Compare(b.held), a.Started.Compare(b.Started), cmp.Compare(a.BootID, b.BootID))
 	})
 	return running
+}
+
+// prefer returns the boots that are good, or all if none is.
+func prefer(boots []Member, good func(Member) bool) []Member {
+	if !slices.ContainsFunc(boots, good) {
+		return boots
+	}
+	return slices.DeleteFunc(boots, func(m Member) bool { return !good(m) })
 }
 
 // probeRivals asks the live boots that share a role and ID whether they run. It repeats that while there are any.

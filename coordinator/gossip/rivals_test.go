@@ -28,12 +28,15 @@ func dead(m *Member)   { m.Alive = false }
 
 func TestPick(t *testing.T) {
 	first, copied := boot(1, "a:1", 0), boot(2, "b:1", 100)
+	returned := with(first, func(m *Member) { m.cluster, m.held = 7, noon.Add(time.Hour) })
 	for name, test := range map[string]struct {
 		boots []Member
 		want  uint64
 	}{
 		"a copy never displaces the running process":     {[]Member{first, copied}, 1},
 		"also if its clock is behind":                    {[]Member{first, with(copied, func(m *Member) { m.Started = noon.Add(-time.Hour) })}, 1},
+		"back after a cut, beside an empty directory":    {[]Member{returned, copied}, 1},
+		"an empty directory replaces an ended process":   {[]Member{with(returned, silent), copied}, 2},
 		"a restart with a new address":                   {[]Member{with(first, silent), copied}, 2},
 		"a restart whose former process is known dead":   {[]Member{with(first, dead), copied}, 2},
 		"a restart at the same address":                  {[]Member{first, boot(3, "a:1", 200)}, 3},
