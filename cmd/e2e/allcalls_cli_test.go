@@ -22,8 +22,8 @@ func (r *round) cliKeys() {
 	r.contains(r.cli("du", r.prefix), "(total)")
 	var usage api.Usage
 	r.get(api.UsagePath+"?prefix="+r.prefix, &usage)
-	if usage.Total.Keys != 2 && !usage.Total.Estimate { // during a fault, partitions may be missing, or a follower may answer
-		r.end(usage.Total.Keys < 2, "the usage is %+v", usage)
+	if usage.Total.Keys != 2 && !usage.Total.Estimate { // during a fault, partitions may be missing, or a follower may lag behind the put or the delete
+		r.end(usage.Total.Keys <= 3, "the usage is %+v", usage)
 	}
 	r.contains(r.cli("watch", r.prefix+"b", "--initial", "--values", "--limit", "1"), r.prefix+"b  2")
 	exported := r.cli("export", r.prefix)
