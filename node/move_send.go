@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -124,20 +125,18 @@ func (o *outgoing) run() (err error) {
 		return err
 	}
 	sum, chunk := newItemSum(), new(kringv1.SnapshotChunk)
-	var items []store.Item
+	reader := chunkReader{snapshot: snapshot}
 	for {
 		began := time.Now()
-		if items, err = snapshot.Next(items[:0], n.budget.NextChunkBytes()); err != nil {
+		if chunk.Items, err = reader.next(n.budget.NextChunkBytes()); err != nil {
 			return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
 		}
-		chunk.Items = chunk.Items[:0]
-		for i := range items {
-			if err := sum.add(items[i].Key, items[i].Value); err != nil {
+		for _, item := range chunk.Items {
+			if err := sum.add(item.Key, item.Value); err != nil {
 				return err
 			}
-			chunk.Items = append(chunk.Items, &kringv1.SnapshotItem{Key: items[i].Key, Value: items[i].Value})
 		}
-		if len(items) == 0 {
+		if len(chunk.Items) == 0 {
 			chunk.Last, chunk.ItemsSent, chunk.Digest = true, sum.count, sum.digest.Sum64()
 		}
 		worked := time.Since(began)
@@ -145,8 +144,34 @@ func (o *outgoing) run() (err error) {
 			return err
 		}
 		n.budget.Yield(o.stream.Context(), o.id, chunk.SizeVT(), worked)
-		chunk = &kringv1.SnapshotChunk{Items: chunk.Items}
 	}
+}
+
+// chunkReader reads all chunks of a snapshot into the same memory. On a busy node, each garbage collection makes requests pile up.
+type chunkReader struct {
+	snapshot store.Snapshot
+	room     []byte
+	items    []store.Item
+	messages []*kringv1.SnapshotItem
+}
+
+// next returns about so many bytes of items. They are valid until the next call.
+func (r *chunkReader) next(bytes int) (_ []*kringv1.SnapshotItem, err error) {
+	if disk, ok := r.snapshot.(interface {
+		NextIn(dst []store.Item, room []byte) ([]store.Item, error)
+	}); ok {
+		r.room = slices.Grow(r.room, bytes)
+		r.items, err = disk.NextIn(r.items[:0], r.room[:bytes])
+	} else {
+		r.items, err = r.snapshot.Next(r.items[:0], bytes)
+	}
+	for i, item := range r.items {
+		if i == len(r.messages) {
+			r.messages = append(r.messages, new(kringv1.SnapshotItem))
+		}
+		r.messages[i].Key, r.messages[i].Value = item.Key, item.Value
+	}
+	return r.messages[:len(r.items)], err
 }
 
 // send sends a chunk as soon as the limits allow it.

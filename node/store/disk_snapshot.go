@@ -85,6 +85,15 @@ func (s *diskSnapshot) HybridTime() uint64   { return s.hybrid }
 func (s *diskSnapshot) Bytes() uint64        { return s.bytes }
 
 func (s *diskSnapshot) Next(dst []Item, maxBytes int) ([]Item, error) {
+	return s.next(dst, maxBytes, nil)
+}
+
+// NextIn is Next for len(room) bytes, with items that lie in room. A sender that reuses it makes half as much garbage.
+func (s *diskSnapshot) NextIn(dst []Item, room []byte) ([]Item, error) {
+	return s.next(dst, len(room), room)
+}
+
+func (s *diskSnapshot) next(dst []Item, maxBytes int, room itemRoom) ([]Item, error) {
 	if err := s.disk.enter(); err != nil {
 		return dst, err
 	}
@@ -98,7 +107,7 @@ func (s *diskSnapshot) Next(dst []Item, maxBytes int) ([]Item, error) {
 	for s.space < len(itemSpaces) && len(dst) == before {
 		var done bool
 		var err error
-		dst, done, err = s.readSpace(dst, maxBytes)
+		dst, done, err = s.readSpace(dst, maxBytes, &room)
 		if done || err != nil {
 			err = firstError(err, s.closeIterator())
 		}
@@ -113,7 +122,7 @@ func (s *diskSnapshot) Next(dst []Item, maxBytes int) ([]Item, error) {
 }
 
 // readSpace continues in the current key space. done reports that it has reached the end.
-func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool, err error) {
+func (s *diskSnapshot) readSpace(dst []Item, maxBytes int, room *itemRoom) (_ []Item, done bool, err error) {
 	iter, err := s.iterator()
 	if err != nil {
 		return dst, false, err
@@ -134,7 +143,7 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int) (_ []Item, done bool,
 			s.from = bytes.Clone(iter.Key())
 			return dst, false, nil
 		}
-		item, err := s.disk.toItem(iter.Key(), value, f.at)
+		item, err := s.disk.toItem(iter.Key(), value, f.at, room)
 		if err != nil {
 			return dst, false, err
 		}

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -30,4 +31,34 @@ func TestStalledSnapshotFreesItsIteratorAndResumes(t *testing.T) {
 	s.Write(5, storetest.Puts(201, 210, 1)...)
 	require.Equal(t, want, append(first, storetest.Items(t, stalled, 100)...))
 	require.NoError(t, stalled.Close())
+}
+
+func TestSnapshotReadsIntoItsCallersMemory(t *testing.T) {
+	t.Parallel()
+	s := newLarge(t, largeOptions(vfs.NewMem()))
+	s.Write(5, storetest.Puts(1, 200, 1)...)
+	whole, err := s.Snapshot(5)
+	require.NoError(t, err)
+	want := storetest.Items(t, whole, 1<<20)
+	require.NoError(t, whole.Close())
+
+	for size, fits := range map[int]bool{1: false, 1000: true} {
+		snapshot, err := s.Snapshot(5)
+		require.NoError(t, err)
+		reader := snapshot.(interface {
+			NextIn(dst []store.Item, room []byte) ([]store.Item, error)
+		})
+		for room, rest := make([]byte, size), want; len(rest) > 0; {
+			items, err := reader.NextIn(nil, room)
+			require.NoError(t, err)
+			require.NotEmpty(t, items)
+			require.Equal(t, rest[:len(items)], items)
+			clear(room)
+			for i, item := range items {
+				require.Equal(t, fits, !bytes.Equal(rest[i].Value, item.Value), "the value lies in the room")
+			}
+			rest = rest[len(items):]
+		}
+		require.NoError(t, snapshot.Close())
+	}
 }

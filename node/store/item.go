@@ -26,19 +26,31 @@ func appendRecordKey(dst []byte, p ring.PartitionID, generation uint32, itemKey 
 	return append(appendPrefix(dst, itemKey[0], p, generation), itemKey[1:]...)
 }
 
+// itemRoom is unused memory for items.
+type itemRoom []byte
+
+// take returns an empty slice with a capacity of n. If the room is too small, it allocates one.
+func (r *itemRoom) take(n int) (taken []byte) {
+	if n > len(*r) {
+		return make([]byte, 0, n)
+	}
+	taken, *r = (*r)[:0:n], (*r)[n:]
+	return taken
+}
+
 // toItem checks the checksum of a record from Pebble and converts the record to an item. The item shares no memory with
 // dataKey and value. at is the pointer in the record, if it has one.
 //
 // A damaged value must not keep its partition from getting more replicas. So once its repair has failed, its item has a
 // pointer to lostFile, and the receiver tries the repair, too. Older releases would refuse such an item.
-func (d *disk) toItem(dataKey, value []byte, at pointer) (item Item, err error) {
+func (d *disk) toItem(dataKey, value []byte, at pointer, room *itemRoom) (item Item, err error) {
 	if err := checkRecord(dataKey, value); err != nil {
 		return Item{}, fmt.Errorf("%w; %s", err, diskio.Advice)
 	}
-	item.Key = appendItemKey(make([]byte, 0, len(dataKey)), dataKey)
+	item.Key = appendItemKey(room.take(len(dataKey)), dataKey)
 	if !at.separated() {
-		item.Value = bytes.Clone(value)
-	} else if item.Value, err = d.appendInline(nil, value, at); err != nil {
+		item.Value = append(room.take(len(value)), value...)
+	} else if item.Value, err = d.appendInline(room.take(len(value)+int(at.length)), value, at); err != nil {
 		if !d.damage.value(at).tried || d.Settings().Level < ring.RepairLevel {
 			return Item{}, err
 		}
