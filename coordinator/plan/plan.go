@@ -75,7 +75,8 @@ type Plan struct {
 	byNode    map[ring.NodeID]*planMember
 	answering int  // members that are neither away nor failed
 	cramped   bool // with more disk space, the targets may be others
-	movesAll  bool // the target of each partition has a copy that was not in sync
+	moving    int  // partitions whose target lacks one of their copies
+	partial   bool // it leaves moves to the next plan, because it moves only one copy of a partition
 	targets   []partitionTarget
 	seen      []verdict // the last verdict on each partition
 	doubtful  bool      // the members have changed since the targets were computed
@@ -98,6 +99,7 @@ type partitionTarget struct {
 	primary ring.Replica // zero: no node has the data
 	urgent  bool         // computed from the live copies alone
 	bytes   uint64       // the size of a copy for which it was computed
+	interim bool         // several copies are on draining nodes, and only the next plan moves the next one
 	later   int          // copies that later plans move
 }
 
@@ -177,9 +179,11 @@ func (m *Plan) idles() bool {
 	return len(m.changes) == 0 && len(m.wishes) == 0 && m.state.UnderWay == 0
 }
 
-// runsOut reports whether the plan moves a copy of every partition, and all these moves have begun. Further moves are then likely, and
-// the next plan keeps the nodes at work while the last ones end. After other plans, it waits: it could cancel a move in progress.
-func (m *Plan) runsOut() bool { return m.movesAll && m.state.Begun+m.state.Waiting+m.state.Held == 0 }
+// runsOut reports whether the plan leaves moves to the next one, and half of its own have begun. The next plan then gives
+// work to the nodes that would wait for the slowest one. After other plans, it waits: it could cancel a move in progress.
+func (m *Plan) runsOut() bool {
+	return m.partial && m.state.Begun+m.state.Waiting+m.state.Held <= m.moving/2
+}
 
 // aim computes the targets.
 func (m *Plan) aim(in *Input) error {
@@ -191,14 +195,17 @@ func (m *Plan) aim(in *Input) error {
 	}
 	m.targets = make([]partitionTarget, len(t.Partitions))
 	m.seen = make([]verdict, len(t.Partitions))
-	m.movesAll = true
+	drains := func(r ring.Replica) bool { return m.member(r) != nil && m.member(r).drains() }
 	for i := range m.targets {
 		placed := &target.Placements[i]
-		m.movesAll = m.movesAll && len(placed.Adds(&planning.Partitions[i])) > 0
+		drops := placed.Drops(&planning.Partitions[i])
 		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, later: placed.Later,
-			urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i))}
+			urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i)),
+			interim: slices.ContainsFunc(placed.Holders, drains) && slices.ContainsFunc(drops, drains)}
+		m.moving, m.partial = m.moving+min(len(drops), 1), m.partial || m.targets[i].interim
 	}
 	m.nodes = target.Nodes
+	m.partial = m.partial || m.moving > len(m.targets)/2 && slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Off > 0 })
 	m.cramped = slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Cramped })
 	return m.aimPrimaries(planning, options)
 }

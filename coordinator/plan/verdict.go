@@ -112,7 +112,8 @@ func (m *Plan) addsOf(p *ring.Partition, target *partitionTarget, s *shortage) (
 // primaryWishOf returns the planned handover of p. It goes to an in-sync replica of the best rank that stays.
 //
 // The primary hands over at once to a better replica, and to an equal one if its own copy is about to move. A draining primary
-// waits until the target is covered, so that its partition needs only one handover. A handover for balance waits for that too.
+// waits until the last target is covered. So it sends all new copies, and the nodes that stay only receive them. A handover for balance
+// waits for the present target.
 func (m *Plan) primaryWishOf(p *ring.Partition, target *partitionTarget, v *verdict, covered bool) PrimaryWish {
 	own := m.member(p.Primary)
 	best := Filter(p.InSync, func(r ring.Replica) bool { return m.answers(r) && slices.Contains(target.holders, r) })
@@ -127,6 +128,7 @@ func (m *Plan) primaryWishOf(p *ring.Partition, target *partitionTarget, v *verd
 	case leaves && covered:
 		wish.needed = true
 	case own.standing == ring.StandingDraining:
+		covered = covered && !target.interim
 	case own.standing < ring.StandingAway:
 		wish.needed = rank < own.rank || rank == own.rank && leaves && len(v.adds) > 0
 	}
