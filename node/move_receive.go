@@ -290,7 +290,9 @@ func (in *incoming) run(ctx context.Context) (err error) {
 		if last, err = in.take(chunk); err != nil {
 			return err
 		}
-		n.budget.Yield(ctx, in.Partition, chunk.SizeVT(), time.Since(began))
+		if len(chunk.Items) > 0 {
+			n.budget.Yield(ctx, in.Partition, chunk.SizeVT(), time.Since(began))
+		}
 	}
 	return nil
 }

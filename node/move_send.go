@@ -128,7 +128,7 @@ func (o *outgoing) run() (err error) {
 	reader := chunkReader{snapshot: snapshot}
 	for {
 		began := time.Now()
-		if chunk.Items, err = reader.next(n.budget.NextChunkBytes()); err != nil {
+		if chunk.Items, err = reader.next(n.budget.NextChunkBytes(o.id)); err != nil {
 			return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
 		}
 		for _, item := range chunk.Items {

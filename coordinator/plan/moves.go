@@ -30,7 +30,6 @@ type Moves struct {
 	nodes          map[ring.NodeID]*movingNode
 	clients        clientWindow
 	throttle       throttle
-	demand         demand
 	moved          time.Time // when a move was last reported
 	looked         time.Time
 	throttled      time.Time // when the throttle last looked
@@ -69,7 +68,7 @@ func (m *Moves) Forget(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.nodes)
-	m.throttle, m.demand, m.throttled, m.limit = throttle{share: 1}, demand{}, time.Time{}, limit{}
+	m.throttle, m.throttled, m.limit = throttle{share: 1}, time.Time{}, limit{}
 	m.moved, m.looked, m.version, m.recent, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
 	m.clients.forget(now)
 	m.pace.forget()
@@ -146,13 +145,6 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	if now.Sub(m.throttled) < movesEvery {
 		return
 	}
-	var loads []*kringv1.Load
-	for _, n := range m.nodes {
-		if now.Sub(n.at) <= moveForgets {
-			loads = append(loads, n.load)
-		}
-	}
-	m.demand.look(loads, m.throttle.throttling)
 	m.throttled, m.recent, m.limit = now, m.clients.waited(time.Time{}, now, 0), m.findLimit(now)
 	m.throttle.look(throttleLook{
 		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
@@ -202,6 +194,9 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 	return rereplications, needs
 }
 
+// timePermille is the most time that a node's snapshots get beside clients. The times of concurrent ones add up.
+const timePermille = 600
+
 // olderNodesApartMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
 const olderNodesApartMicros = 16_000
 
@@ -229,14 +224,7 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	if m.throttle.watching {
 		// The rate alone would not protect the link of a joiner, because it limits each of many senders.
 		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
-		permille := float64(timePermille)
-		if n := m.nodes[id]; n != nil && m.throttle.floored {
-			permille += m.demand.spare(n.load)
-		}
-		if m.limit.busy {
-			permille *= m.demand.left()
-		}
-		limits.TimePermille, limits.RepairTimePermille = uint32(permille), uint32(rereplicationTime*permille)
+		limits.TimePermille, limits.RepairTimePermille = timePermille, 2*timePermille
 		limits.FetchesApartMicros = olderNodesApartMicros
 	}
 	return limits

@@ -42,7 +42,6 @@ const (
 type throttle struct {
 	share      float64         // from throttleFloor to 1
 	creeping   bool            // it was too high during the present moves
-	floored    bool            // at the last step, throttleBusyFloor held
 	watching   bool            // at the last look, the throttle was on and there were clients
 	throttling bool            // and there were moves
 	stepped    time.Time       // when the share was last judged
@@ -84,7 +83,6 @@ func (g *throttle) look(l throttleLook) {
 	g.watching = !l.settings.GetOff() && l.recent.perSecond >= least
 	if !g.watching || !g.throttling || !l.moving {
 		g.throttling, g.stepped, g.threshold, g.share, g.creeping = g.watching && l.moving, l.now, 0, throttleBegin, false
-		g.floored = false
 		if !g.watching {
 			g.share = 1
 		}
@@ -97,9 +95,10 @@ func (g *throttle) look(l throttleLook) {
 	if g.threshold == 0 || l.now.Sub(g.stepped) < throttleEvery || l.fresh.requests == 0 {
 		return
 	}
-	g.stepped, g.floored = l.now, l.busy && l.fresh.p99 < throttleDanger && l.settings.GetP99Micros() == 0
+	g.stepped = l.now
+	floored := l.busy && l.fresh.p99 < throttleDanger && l.settings.GetP99Micros() == 0
 	switch slow := l.fresh.slow(); {
-	case g.floored && (slow || g.share < throttleBusyFloor):
+	case floored && (slow || g.share < throttleBusyFloor):
 		g.share, g.creeping = min(max(g.share/2, throttleBusyFloor), g.share*2), g.creeping || slow
 	case slow:
 		g.share, g.creeping = max(g.share/2, throttleFloor), true

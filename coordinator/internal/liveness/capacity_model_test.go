@@ -25,8 +25,7 @@ const (
 	decisionTakes = 0.003               // on each node
 	writtenBytes  = 512                 // by a request: half of them write 1 KiB
 
-	surgeTakes             = 0.4     // of a node's time, like a garbage collection beside a flush
-	surgeLasts, surgeEvery = 15, 120 // looks
+	chunkTakes, largeChunk = 0.5, 2.5 // times the pause after a chunk; a re-replication's chunk is larger
 
 	baseLatency    = 0.005
 	clientsTimeout = 2.0
@@ -40,7 +39,7 @@ type capacity struct {
 	w         *world
 	moves     *plan.Moves
 	copyBytes float64
-	surges    bool
+	chunk     float64                 // see chunkTakes
 	rates     []float64               // requests a second, by partition
 	links     map[ring.NodeID]float64 // bytes a second that a node can receive; absent: any number
 
@@ -57,11 +56,10 @@ type capacity struct {
 }
 
 type busyNode struct {
-	queue, latency     float64 // seconds
-	requests, inFlight float64 // as a primary: a second, and at once
-	moving, used       float64 // parts of its time in the last look
-	times              kringv1.MoveTimes
-	limits             *kringv1.TransferLimits
+	queue, latency        float64 // seconds
+	serving, moving, used float64 // parts of its time in the last look
+	times                 kringv1.MoveTimes
+	limits                *kringv1.TransferLimits
 }
 
 type transfer struct {
@@ -74,7 +72,8 @@ type transfer struct {
 // clientPhase sums up what clients have seen.
 type clientPhase struct {
 	seconds, failed, p99s, worstP99 float64
-	longestMove                     time.Duration // from its decision until it is in sync
+	sent                            map[ring.NodeID]int // copies, by their senders
+	longestMove                     time.Duration       // from its decision until it is in sync
 }
 
 // p99 returns the mean of the p99s of the looks, in seconds.
@@ -86,17 +85,18 @@ func newBusyWorld(nodes int, partitions uint32, load float64) *world {
 	w.tick = lookEvery
 	rate := load * float64(nodes) / (requestTakes + 2*followerTakes)
 	w.capacity = &capacity{
-		w: w, moves: plan.NewMoves(), copyBytes: 200 << 20 * float64(nodes) / float64(3*partitions),
+		w: w, moves: plan.NewMoves(), chunk: chunkTakes, copyBytes: 200 << 20 * float64(nodes) / float64(3*partitions),
 		rates: slices.Repeat([]float64{rate / float64(partitions)}, int(partitions)),
 		links: map[ring.NodeID]float64{}, nodes: map[ring.NodeID]*busyNode{}, transfers: map[moveKey]*transfer{},
 	}
+	w.capacity.next()
 	w.capacity.moves.Forget(w.now)
 	return w
 }
 
 // next returns the phase that has ended.
 func (c *capacity) next() (ended clientPhase) {
-	ended, c.phase = c.phase, clientPhase{}
+	ended, c.phase = c.phase, clientPhase{sent: map[ring.NodeID]int{}}
 	return ended
 }
 
@@ -161,14 +161,18 @@ func (c *capacity) sorted() []*transfer {
 	})
 }
 
-// budget returns the bytes and the seconds that a node may spend on a partition's move in a second.
+// budget returns the bytes and the seconds that a node may spend on a partition's move in a second. If requests wait, they get
+// the pauses between the chunks.
 func (c *capacity) budget(node ring.NodeID, id ring.PartitionID) (bytes, seconds float64) {
 	l := c.node(node).limits
-	rate, permille := l.GetBytesPerSecond(), l.GetTimePermille()
+	rate, permille, chunk := l.GetBytesPerSecond(), l.GetTimePermille(), c.chunk
 	if slices.Contains(l.GetRepairs(), uint32(id)) {
-		rate, permille = l.GetRepairBytesPerSecond(), l.GetRepairTimePermille()
+		rate, permille, chunk = l.GetRepairBytesPerSecond(), l.GetRepairTimePermille(), largeChunk*chunk
 	}
-	return float64(rate), float64(cmp.Or(permille, 1000)) / 1000
+	if permille == 0 {
+		return float64(rate), 1
+	}
+	return float64(rate), min(float64(permille)/1000, max(chunk/(chunk+1), 1-c.node(node).serving))
 }
 
 // send advances the running transfers, which share the budgets of their nodes equally. It returns how long each full link delays
@@ -232,13 +236,10 @@ func (c *capacity) serve(linkQueues map[ring.NodeID]float64) {
 		}
 	}
 	step := lookEvery.Seconds()
-	for i, m := range t.Members {
+	for _, m := range t.Members {
 		n := c.node(m.Node)
 		used := busy[m.Node] + n.moving + float64(c.decisions)*decisionTakes/step
-		if c.surges && (c.w.steps+i*surgeEvery/3)%surgeEvery < surgeLasts {
-			used += surgeTakes
-		}
-		n.requests, n.inFlight = requests[m.Node], 0
+		n.serving = busy[m.Node]
 		n.queue = max(n.queue+(used-1)*step, 0)
 		if n.queue > clientsTimeout {
 			c.phase.failed += (n.queue - clientsTimeout) / max(busy[m.Node], 1) * requests[m.Node]
@@ -257,7 +258,6 @@ func (c *capacity) report() {
 		for _, r := range c.w.living(t.Partitions[i].InSync) {
 			slowest = max(slowest, c.node(r.Node).latency)
 		}
-		c.node(t.Partitions[i].Primary.Node).inFlight += c.rates[i] * slowest
 		counts[slowest] += c.rates[i] * step
 	}
 	latency := &kringv1.LatencyCounts{OverMillis: uint64(lookEvery.Milliseconds())}
@@ -277,7 +277,6 @@ func (c *capacity) report() {
 		beat := &kringv1.HeartbeatRequest{
 			Id: string(m.Node), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, Transfers: incoming[m.Node], MoveTimes: &n.times,
 			Delays: &kringv1.Delays{CpuPercent: uint32(100 * min(n.used, 1))},
-			Load:   &kringv1.Load{ReadsPerSecond: n.requests, InFlight: uint32(n.inFlight)},
 		}
 		if c.hide != nil {
 			c.hide(beat)
@@ -298,6 +297,7 @@ func (c *capacity) finishTransfers() {
 			continue
 		}
 		c.w.node(x.replica.Node).copies[x.partition] = diskCopy{stored: true, current: true}
+		c.phase.sent[c.w.table().Partitions[x.partition].Primary.Node]++
 		c.phase.longestMove = max(c.phase.longestMove, time.Duration(c.w.steps-x.since)*lookEvery)
 		if !gathers || c.decisions == 0 {
 			c.decisions += 2 // the planner's next step follows

@@ -2,6 +2,8 @@ package liveness
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -21,7 +23,7 @@ type growth struct {
 	load       float64 // part of the nodes' time, in the smaller one of the two clusters
 	link       float64 // bytes a second to each new node; 0: any number
 	empty      bool    // the partitions have nearly no data
-	surges     bool    // nodes have other work from time to time
+	tiny       bool    // the values are, so that a chunk takes long
 	dies       bool    // the nodes that leave have failed
 }
 
@@ -38,7 +40,9 @@ type growthResult struct {
 // run runs the growth, for at most ten minutes. off, unless nil, switches a mechanism off.
 func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
 	w := newBusyWorld(g.from, g.partitions, g.load*min(float64(g.to)/float64(g.from), 1))
-	w.capacity.surges = g.surges
+	if g.tiny {
+		w.capacity.chunk *= 20
+	}
 	if g.empty {
 		w.capacity.copyBytes = 1 << 10
 	}
@@ -79,15 +83,14 @@ func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
 
 var narrow = growth{from: 5, to: 6, partitions: 64, load: 0.3, link: 3 << 20}
 
-// Without load, these changes take 6 s (3 to 6), 9 s (3 to 4), 20 s (6 to 3), 8 s (a loss) and 52 s (the narrow link).
 func TestBusyClusterChanges(t *testing.T) {
 	for g, most := range map[growth]time.Duration{
-		{from: 3, to: 6, partitions: 64, load: 0.5}:                30 * time.Second,
-		{from: 3, to: 6, partitions: 64, load: 0.85}:               35 * time.Second,
-		{from: 3, to: 6, partitions: 64, load: 0.98}:               60 * time.Second,
-		{from: 3, to: 6, partitions: 512, load: 0.8}:               45 * time.Second,
-		{from: 3, to: 4, partitions: 64, load: 0.8}:                35 * time.Second,
-		{from: 6, to: 3, partitions: 64, load: 0.7}:                100 * time.Second,
+		{from: 3, to: 6, partitions: 64, load: 0.5}:                20 * time.Second,
+		{from: 3, to: 6, partitions: 64, load: 0.85}:               25 * time.Second,
+		{from: 3, to: 6, partitions: 64, load: 0.98}:               35 * time.Second,
+		{from: 3, to: 6, partitions: 512, load: 0.8}:               35 * time.Second,
+		{from: 3, to: 4, partitions: 64, load: 0.8}:                20 * time.Second,
+		{from: 6, to: 3, partitions: 64, load: 0.7}:                45 * time.Second,
 		{from: 6, to: 5, partitions: 64, load: 0.7, dies: true}:    25 * time.Second,
 		{from: 5, to: 6, partitions: 64, load: 0.8, link: 3 << 20}: 75 * time.Second,
 		narrow: 75 * time.Second,
@@ -96,9 +99,34 @@ func TestBusyClusterChanges(t *testing.T) {
 			r := g.run(t, nil)
 			require.Zero(t, r.during.failed)
 			require.Less(t, r.during.seconds, most.Seconds())
-			require.Less(t, r.served, 5*time.Second, "each joiner is a primary from its first copies on")
+			require.Less(t, r.served, 4*time.Second, "each joiner is a primary from its first copies on")
 		})
 	}
+}
+
+// The nodes that stay must receive all copies, and they get more requests. So they should not send most of the copies too.
+func TestDrainingNodesSendMostCopies(t *testing.T) {
+	sent := growth{from: 6, to: 3, partitions: 64, load: 0.7}.run(t, nil).during.sent
+	ids := slices.Sorted(maps.Keys(sent))
+	require.Len(t, ids, 6)
+	require.Greater(t, sent[ids[3]]+sent[ids[4]]+sent[ids[5]], sent[ids[0]]+sent[ids[1]]+sent[ids[2]])
+}
+
+// A plan moves one copy of each partition, and these joiners need more.
+func TestSlowJoinerDoesNotHoldUpTheNextPlan(t *testing.T) {
+	w := newBusyWorld(3, 64, 0)
+	slow, fast := w.addNode().id, w.addNode().id
+	w.addNode()
+	w.capacity.links[slow] = 1 << 20
+	w.pass(20 * time.Second)
+	copies := map[ring.NodeID]int{}
+	for _, p := range w.table().Partitions {
+		for _, r := range p.InSync {
+			copies[r.Node]++
+		}
+	}
+	require.Less(t, copies[slow], 10)
+	require.Greater(t, copies[fast], 64/3+3)
 }
 
 func TestOverloadedClusterGetsItsCure(t *testing.T) {
@@ -113,7 +141,6 @@ func TestOverloadedClusterGetsItsCure(t *testing.T) {
 func TestAblationsOfMoves(t *testing.T) {
 	small := growth{from: 3, to: 6, partitions: 512, load: 0.75}
 	took, p99 := func(r growthResult) float64 { return r.during.seconds }, func(r growthResult) float64 { return r.during.p99() }
-	worst := func(r growthResult) float64 { return r.during.worstP99 }
 	input := func(change func(*plan.Input)) func(*world) { return func(w *world) { w.tamper = change } }
 	limits := func(change func(*kringv1.TransferLimits)) func(*world) {
 		return func(w *world) { w.capacity.tamper = change }
@@ -132,10 +159,9 @@ func TestAblationsOfMoves(t *testing.T) {
 		"gathered decisions":      {small, func(w *world) { w.capacity.ungathered = true }, p99},
 		"the throttled rate":      {narrow, limits(func(l *kringv1.TransferLimits) { l.BytesPerSecond = state.DefaultNodeBytesPerSecond }), p99},
 		"the joiner's places":     {growth{from: 5, to: 6, partitions: 512, load: 0.3, link: 3 << 20}, limits(func(l *kringv1.TransferLimits) { l.Transfers = 64 }), p99},
-		"the part of the time":    {small, limits(func(l *kringv1.TransferLimits) { l.TimePermille = 0 }), p99},
+		"the part of the time":    {growth{from: 3, to: 6, partitions: 64, load: 0.75, tiny: true}, limits(func(l *kringv1.TransferLimits) { l.TimePermille = 1000 }), p99},
 		"the floor of busy nodes": {growth{from: 6, to: 3, partitions: 64, load: 0.7}, hiding(func(b *kringv1.HeartbeatRequest) { b.Delays = nil }), took},
-		"the spare time":          {growth{from: 3, to: 4, partitions: 64, load: 0.8}, limits(func(l *kringv1.TransferLimits) { l.TimePermille = min(l.TimePermille, 300) }), took},
-		"making way for surges":   {growth{from: 3, to: 6, partitions: 64, load: 0.75, surges: true}, hiding(func(b *kringv1.HeartbeatRequest) { b.Load.InFlight = 0 }), worst},
+		"the pause after a chunk": {small, func(w *world) { w.capacity.chunk = 1e9 }, p99},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, known := with[c.growth]; !known {

@@ -21,13 +21,15 @@ const (
 	// ChunkBytes is the size of the items in one message of a snapshot, unless one item is larger.
 	ChunkBytes = 256 << 10
 	// busyChunkBytes replaces it while clients send requests. It is about half a millisecond of work, for which a request may wait.
-	busyChunkBytes = ChunkBytes / 4
+	busyChunkBytes = 96 << 10
 
 	defaultPlaces = 2   // see Places
 	olderPermille = 250 // of the time, if a leader of an older release says only that there are clients
 
 	// An unused budget is saved up for so long. A busy node wakes a move late, and the move would otherwise lose its part.
 	bytesSavedFor, timeSavedFor = 100 * time.Millisecond, 20 * time.Millisecond
+	// shortestPause follows each chunk, even if time is saved up. Go looks at the network only when a processor has nothing else to do.
+	shortestPause = time.Millisecond
 	// longestPause keeps a stalled disk from stopping moves for long afterwards.
 	longestPause = time.Second
 	// longestWork is the most that counts for each busyChunkBytes. A slower chunk has mostly waited for requests. If all that
@@ -44,12 +46,15 @@ type Budget struct {
 	changed chan struct{}           // closed and replaced when the limits change
 	moves   buckets
 	repairs buckets
-	used    time.Time // until when the last chunk of a snapshot pauses
+	used    time.Time // the end of the last chunk of a snapshot
 
 	waited, paused, worked, received atomic.Int64 // see Times
 }
 
-type buckets struct{ bytes, seconds bucket }
+type buckets struct {
+	bytes, seconds bucket
+	turn           chan struct{} // full while a snapshot pauses
+}
 
 // bucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
 type bucket struct {
@@ -75,7 +80,9 @@ func (b *bucket) setRate(rate float64, savedFor time.Duration, now time.Time) {
 }
 
 // New returns a Budget without limits.
-func New() *Budget { return &Budget{changed: make(chan struct{})} }
+func New() *Budget {
+	return &Budget{changed: make(chan struct{}), moves: buckets{turn: make(chan struct{}, 1)}, repairs: buckets{turn: make(chan struct{}, 1)}}
+}
 
 // Tell sets the limits, unless they are nil. Moves that wait for bytes use them at once. It reports whether they have changed.
 func (b *Budget) Tell(limits *kringv1.TransferLimits) bool {
@@ -109,9 +116,11 @@ func (b *Budget) Places() int { return cmp.Or(int(b.limits().GetTransfers()), de
 // HasClients reports whether the coordinators pace moves for the sake of clients.
 func (b *Budget) HasClients() bool { return b.limits().GetFetchesApartMicros() > 0 }
 
-// NextChunkBytes returns the size of the next chunk of a snapshot.
-func (b *Budget) NextChunkBytes() int {
-	if b.HasClients() {
+// NextChunkBytes returns the size of the next chunk of a snapshot. With larger chunks, a re-replication gets more of a busy node.
+func (b *Budget) NextChunkBytes(id ring.PartitionID) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.of(id) == &b.moves && b.moves.seconds.rate > 0 {
 		return busyChunkBytes
 	}
 	return ChunkBytes
@@ -171,30 +180,42 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 }
 
 // Yield pauses after the work on one chunk, until that work is within the moves' part of the time. The work includes waits for the
-// disk and for a processor, so the pause grows with the node's load. The pauses of all snapshots add up.
+// disk and for a processor, so the pause grows with the node's load. Snapshots pause in turn, so requests run between any two chunks.
 func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, bytes int, worked time.Duration) {
-	pause, began := b.spend(id, bytes, worked), time.Now()
-	if pause <= 0 {
+	b.worked.Add(int64(worked))
+	of, began := b.spend(id, min(worked, longestWork*time.Duration(max(bytes/busyChunkBytes, 1)))), time.Now()
+	if of == nil {
 		return
 	}
+	ctx, cancel := context.WithTimeout(ctx, longestPause)
+	defer cancel()
 	select {
 	case <-ctx.Done():
-	case <-time.After(pause):
+	case of.turn <- struct{}{}:
+		b.mu.Lock()
+		pause := max(of.seconds.debt(time.Now()), shortestPause)
+		b.mu.Unlock()
+		select {
+		case <-ctx.Done():
+		case <-time.After(pause):
+		}
+		<-of.turn
 	}
 	b.paused.Add(int64(time.Since(began)))
 }
 
-// spend takes time from the budget, and returns the pause that is due.
-func (b *Budget) spend(id ring.PartitionID, bytes int, worked time.Duration) time.Duration {
+// spend takes time from a partition's buckets, and returns them; nil: the time has no limit.
+func (b *Budget) spend(id ring.PartitionID, worked time.Duration) *buckets {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now, bucket := time.Now(), &b.of(id).seconds
-	bucket.owed += min(worked, longestWork*time.Duration(max(bytes/busyChunkBytes, 1))).Seconds()
-	pause := min(bucket.debt(now), longestPause)
-	bucket.owed = min(bucket.owed, bucket.rate*pause.Seconds())
-	b.used = now.Add(pause)
-	b.worked.Add(int64(worked))
-	return pause
+	of := b.of(id)
+	if b.used = time.Now(); of.seconds.rate == 0 {
+		return nil
+	}
+	of.seconds.owed += worked.Seconds()
+	of.seconds.debt(b.used)
+	of.seconds.owed = min(of.seconds.owed, of.seconds.rate*longestPause.Seconds())
+	return of
 }
 
 // InUse reports whether moves take their part of the time beside clients. Other background work then makes way, because it would

@@ -164,6 +164,31 @@ func TestSnapshotsKeepToTheirTime(t *testing.T) {
 	}
 }
 
+// Saved time and concurrent snapshots must not let chunks follow each other: no request would be read meanwhile.
+func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const snapshots, chunks = 4, 10
+		b, starts := New(), make(chan time.Time, snapshots*chunks)
+		b.Tell(&kringv1.TransferLimits{TimePermille: 600, RepairTimePermille: 1200, Repairs: []uint32{snapshots}})
+		require.Greater(t, b.NextChunkBytes(snapshots), b.NextChunkBytes(0), "a re-replication gets more")
+		<-time.After(time.Second)
+		for id := range ring.PartitionID(snapshots) {
+			go func() {
+				for range chunks {
+					b.Yield(t.Context(), id, busyChunkBytes, time.Microsecond)
+					starts <- time.Now()
+				}
+			}()
+		}
+		last := time.Now()
+		for range snapshots * chunks {
+			next := <-starts
+			require.Equal(t, time.Millisecond, next.Sub(last))
+			last = next
+		}
+	})
+}
+
 func TestWithoutClientsNothingPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New()
@@ -171,7 +196,7 @@ func TestWithoutClientsNothingPauses(t *testing.T) {
 		b.Yield(t.Context(), 1, mib, time.Second)
 		require.False(t, b.InUse())
 		require.Zero(t, b.Times().GetYieldMicros())
-		require.Equal(t, ChunkBytes, b.NextChunkBytes())
+		require.Equal(t, ChunkBytes, b.NextChunkBytes(1))
 		require.InDelta(t, takes(t, b, 1, 10*mib).Microseconds(), b.Times().GetRateMicros(), 1000)
 	})
 }
@@ -181,7 +206,7 @@ func TestLimitsOfAnOlderLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New()
 		b.Tell(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
-		require.Equal(t, busyChunkBytes, b.NextChunkBytes())
+		require.Equal(t, busyChunkBytes, b.NextChunkBytes(1))
 		b.Yield(t.Context(), 1, mib, 10*time.Millisecond)
 		require.InDelta(t, 40_000, b.Times().GetYieldMicros(), 1)
 	})
