@@ -106,6 +106,7 @@ func (o *outgoing) run() (err error) {
 	n := o.node
 	n.metrics.sending.Inc()
 	defer n.metrics.sending.Dec()
+	began := time.Now()
 	snapshot, err := n.cfg.Store.Snapshot(o.id)
 	if err != nil {
 		return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
@@ -126,8 +127,9 @@ func (o *outgoing) run() (err error) {
 	}
 	sum, chunk := newItemSum(), new(kringv1.SnapshotChunk)
 	reader := chunkReader{snapshot: snapshot}
-	for {
-		began := time.Now()
+	for worked := time.Since(began); ; {
+		n.budget.Yield(o.stream.Context(), o.id, chunk.SizeVT(), worked) // before the first chunk too: a small copy has few others
+		began = time.Now()
 		if chunk.Items, err = reader.next(n.budget.NextChunkBytes(o.id)); err != nil {
 			return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
 		}
@@ -139,11 +141,10 @@ func (o *outgoing) run() (err error) {
 		if len(chunk.Items) == 0 {
 			chunk.Last, chunk.ItemsSent, chunk.Digest = true, sum.count, sum.digest.Sum64()
 		}
-		worked := time.Since(began)
+		worked = time.Since(began)
 		if err := o.send(chunk); err != nil || chunk.Last {
 			return err
 		}
-		n.budget.Yield(o.stream.Context(), o.id, chunk.SizeVT(), worked)
 	}
 }
 
