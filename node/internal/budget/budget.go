@@ -28,7 +28,7 @@ const (
 
 	// An unused budget is saved up for so long. A busy node wakes a move late, and the move would otherwise lose its part.
 	bytesSavedFor, timeSavedFor = 100 * time.Millisecond, 20 * time.Millisecond
-	// shortestPause follows each chunk, even if time is saved up. Go looks at the network only when a processor has nothing else to do.
+	// shortestPause follows each chunk, even if time is saved up. While its processors have work, Go polls the network only every 10 ms.
 	shortestPause = time.Millisecond
 	// longestPause keeps a stalled disk from stopping moves for long afterwards.
 	longestPause = time.Second
