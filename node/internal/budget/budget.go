@@ -209,7 +209,8 @@ func (b *Budget) spend(id ring.PartitionID, worked time.Duration) *buckets {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	of := b.of(id)
-	if b.used = time.Now(); of.seconds.rate == 0 {
+	b.used = time.Now()
+	if of.seconds.rate == 0 {
 		return nil
 	}
 	of.seconds.owed += worked.Seconds()
