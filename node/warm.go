@@ -54,33 +54,46 @@ func (s *session) warm(frame *kringv1.BatchRequest, partitions uint32) {
 	if s.reads == readsDoubtful {
 		reads, concurrent, needed = reads[:min(len(reads), timedReads)], 0, leastSlow
 	}
-	var next, slow atomic.Int64
-	work := func() {
-		for i := next.Add(1); i <= int64(len(reads)); i = next.Add(1) {
-			began := n.cfg.Clock()
-			n.warmKey(reads[i-1])
-			if n.cfg.Clock()-began > slowRead {
-				slow.Add(1)
+	var slow atomic.Int64
+	shareReads(reads, func(req *kringv1.Request) {
+		began := n.cfg.Clock()
+		n.warmKey(req)
+		if n.cfg.Clock()-began > slowRead {
+			slow.Add(1)
+		}
+	}, func(work func()) {
+		for range concurrent {
+			if n.warmers.Add(1) > maxWarmers {
+				n.warmers.Add(-1)
+				return
 			}
+			go func() {
+				defer n.warmers.Add(-1)
+				work()
+			}()
 		}
-	}
-	var helpers sync.WaitGroup
-	for range concurrent {
-		if n.warmers.Add(1) > maxWarmers {
-			n.warmers.Add(-1)
-			break
-		}
-		helpers.Go(func() {
-			defer n.warmers.Add(-1)
-			work()
-		})
-	}
-	work()
-	helpers.Wait()
+	})
 	s.reads = readsFast
 	if slow.Load() >= int64(needed) {
 		s.reads = readsCold
 	}
+}
+
+// shareReads calls read for each request, together with the goroutines that startHelpers starts. It does not wait for a helper that has
+// taken no request. On a busy node, such a helper runs after all other goroutines, so a session would handle only a few frames a second.
+func shareReads(reads []*kringv1.Request, read func(*kringv1.Request), startHelpers func(work func())) {
+	var next atomic.Int64
+	var unread sync.WaitGroup
+	unread.Add(len(reads))
+	work := func() {
+		for i := next.Add(1); i <= int64(len(reads)); i = next.Add(1) {
+			read(reads[i-1])
+			unread.Done()
+		}
+	}
+	startHelpers(work)
+	work()
+	unread.Wait()
 }
 
 // warmKey ignores errors, because the real read meets and reports them.

@@ -66,10 +66,22 @@ func TestSlowReadsAreWarmedConcurrently(t *testing.T) {
 		require.Equal(t, disk.latency, time.Since(began), "twelve reads take the time of one")
 		require.EqualValues(t, 10, disk.gets.Load(), "only small values that are wanted, in partitions that exist")
 		require.Equal(t, readsCold, s.reads)
+		synctest.Wait()
 		require.Zero(t, s.node.warmers.Load())
 
 		disk.latency = time.Microsecond
 		s.warm(frame, 1)
 		require.Equal(t, readsFast, s.reads)
+	})
+}
+
+func TestWarmingNeedsNoProcessorForItsHelpers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // a wait for the helper is a deadlock
+		reads, done := []*kringv1.Request{{Id: 1}, {Id: 2}}, []*kringv1.Request(nil)
+		var helper func()
+		shareReads(reads, func(req *kringv1.Request) { done = append(done, req) }, func(work func()) { helper = work })
+		require.Equal(t, reads, done)
+		helper()
+		require.Equal(t, reads, done, "a late helper reads nothing")
 	})
 }
