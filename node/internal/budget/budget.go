@@ -183,10 +183,11 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 // disk and for a processor, so the pause grows with the node's load. Snapshots pause in turn, so requests run between any two chunks.
 func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, bytes int, worked time.Duration) {
 	b.worked.Add(int64(worked))
-	of, began := b.spend(id, min(worked, longestWork*time.Duration(max(bytes/busyChunkBytes, 1)))), time.Now()
-	if of == nil {
+	of, debt := b.spend(id, min(worked, longestWork*time.Duration(max(bytes/busyChunkBytes, 1))))
+	if of == nil || debt == 0 && bytes < busyChunkBytes/2 { // the end of a copy is not worth a turn
 		return
 	}
+	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, longestPause)
 	defer cancel()
 	select {
@@ -204,19 +205,19 @@ func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, bytes int, work
 	b.paused.Add(int64(time.Since(began)))
 }
 
-// spend takes time from a partition's buckets, and returns them; nil: the time has no limit.
-func (b *Budget) spend(id ring.PartitionID, worked time.Duration) *buckets {
+// spend takes time from a partition's buckets, and returns them with their debt; nil: the time has no limit.
+func (b *Budget) spend(id ring.PartitionID, worked time.Duration) (*buckets, time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	of := b.of(id)
 	b.used = time.Now()
 	if of.seconds.rate == 0 {
-		return nil
+		return nil, 0
 	}
 	of.seconds.owed += worked.Seconds()
 	of.seconds.debt(b.used)
 	of.seconds.owed = min(of.seconds.owed, of.seconds.rate*longestPause.Seconds())
-	return of
+	return of, of.seconds.debt(b.used)
 }
 
 // InUse reports whether moves take their part of the time beside clients. Other background work then makes way, because it would
