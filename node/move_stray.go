@@ -99,7 +99,6 @@ func useless(t *ring.Table, stray replica.Stray, last *heard) bool {
 // drop replaces a stray copy with an empty generation, unless the protocol needs the copy again. The store deletes the
 // old data later, and frees its space gradually.
 func (n *Node) drop(stray replica.Stray) error {
-	bytes := n.cfg.Store.Size(stray.Partition)
 	install, err := n.cfg.Store.Install(stray.Partition)
 	if err == nil {
 		err = install.Finish()
@@ -113,6 +112,6 @@ func (n *Node) drop(stray replica.Stray) error {
 		return install.Abort()
 	}
 	n.metrics.copiesDropped.Inc()
-	n.log.Info("deleted an unneeded copy", "partition", stray.Partition, "epoch", stray.Epoch, "bytes", bytes)
+	n.log.Info("deleted an unneeded copy", "partition", stray.Partition, "epoch", stray.Epoch)
 	return nil
 }
