@@ -23,26 +23,28 @@ const (
 	workAtOnce = time.Millisecond // how long a file's writer works between pauses
 	// urgentSublevels is how many runs of flushed data may wait for a compaction before flushes and compactions stop
 	// pausing. At 12 runs, Pebble blocks writes.
-	urgentSublevels = 6
+	urgentSublevels = 8
 	// On a busy node, a compaction would take the time that moves need, and it rewrites data that may be about to leave. So with
-	// fewer runs than yieldSublevels, it pauses for yieldFor while the node moves copies.
-	yieldSublevels, yieldFor = urgentSublevels - 1, 250 * time.Millisecond
+	// fewer runs than yieldSublevels, it pauses for yieldFor while the node moves copies. The gap up to urgentSublevels lets it
+	// catch up with its usual pauses.
+	yieldSublevels, yieldFor = 5, 250 * time.Millisecond
 	// A flush cannot wait so long. Until the next one is due, it pauses spreadFactor times as long as it has worked.
 	spreadFactor = 6
 	// With so many runs, a compaction without room stops the store. It would otherwise hang soon.
 	lastSublevels = 11
 	// categoryCompaction is Pebble's name for the writes of compactions.
 	categoryCompaction vfs.DiskWriteCategory = "pebble-compaction"
-	// askRoomEvery is how many bytes a compaction writes at most between two looks at the free space.
-	askRoomEvery = 64 << 10
+	// writeAtOnce is how much of a table is written in one system call. Pebble's 4 KiB take three times the CPU time in the kernel.
+	writeAtOnce = 64 << 10
 )
 
 // background decides how long flushes and compactions pause.
 type background struct {
-	urgent    atomic.Bool                 // they must not pause
-	sublevels atomic.Int32                // of Pebble's level 0, see judgeUrgency
+	db        atomic.Pointer[pebble.DB]   // nil until it is open
+	closing   atomic.Bool                 // they must not pause
+	sublevels atomic.Int32                // runs in Pebble's level 0, see countRuns
+	outdated  atomic.Bool                 // a flush, a compaction or an ingestion has ended since that count
 	unhurried atomic.Bool                 // a flush is in progress, no install waits for it, and the next one is not due
-	added     atomic.Int32                // flushes and ingestions since that; each may have added a run
 	flushed   atomic.Int64                // when the last flush ended, in Unix nanoseconds
 	moving    atomic.Pointer[func() bool] // see YieldToMoves
 }
@@ -50,26 +52,31 @@ type background struct {
 // YieldToMoves makes compactions that can wait nearly stop while moving returns true.
 func (d *disk) YieldToMoves(moving func() bool) { d.background.moving.Store(&moving) }
 
-// noteFlush and noteIngestion are Pebble's events. So they also see the flushes of installs.
+// noteFlush is Pebble's event. So it also sees the flushes of installs.
 func (b *background) noteFlush(pebble.FlushInfo) {
-	b.added.Add(1)
+	b.outdated.Store(true)
 	b.flushed.Store(time.Now().UnixNano())
 }
 
-func (b *background) noteIngestion(pebble.TableIngestInfo) { b.added.Add(1) }
+// countRuns renews sublevels. Pebble's events cannot do that, because they hold its lock.
+func (b *background) countRuns() {
+	if db := b.db.Load(); db != nil && b.outdated.Swap(false) {
+		b.sublevels.Store(db.Metrics().Levels[0].Sublevels)
+	}
+}
 
 // makesWay reports whether moves go first. If flushes follow each other closely, as those of small copies do, the runs could block
 // writes within a few pauses.
 func (b *background) makesWay() bool {
 	moving := b.moving.Load()
-	return b.sublevels.Load()+b.added.Load() < yieldSublevels && time.Since(time.Unix(0, b.flushed.Load())) > 2*yieldFor &&
+	return b.sublevels.Load() < yieldSublevels && time.Since(time.Unix(0, b.flushed.Load())) > 2*yieldFor &&
 		moving != nil && (*moving)()
 }
 
 // pause pauses after a turn of work. mayYield is false for flushes, and for compactions that must free space.
 func (b *background) pause(worked time.Duration, mayYield bool) {
 	switch makesWay := b.makesWay(); {
-	case b.urgent.Load():
+	case b.closing.Load() || b.sublevels.Load() >= urgentSublevels:
 	case makesWay && mayYield:
 		time.Sleep(yieldFor)
 	case makesWay && b.unhurried.Load():
@@ -100,7 +107,7 @@ func (f backgroundFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 		// Pebble writes its other files while it holds a lock that requests wait for.
 		return file, err
 	}
-	table := &backgroundFile{File: file, background: f.background, resumed: time.Now()}
+	table := &backgroundFile{File: file, background: f.background, resumed: time.Now(), buffer: make([]byte, 0, writeAtOnce)}
 	if category == categoryCompaction && f.space != nil {
 		table.space, table.leave = f.space, f.space.margin()
 	}
@@ -153,10 +160,10 @@ type backgroundFile struct {
 	vfs.File
 	background *background
 	resumed    time.Time // end of the last pause
+	buffer     []byte    // not written yet
 
-	space   *space // nil: the table is not that of a compaction
-	leave   uint64 // free bytes that the compaction must not take
-	granted uint64 // bytes that it may write before the next look at the free space
+	space *space // nil: the table is not that of a compaction
+	leave uint64 // free bytes that the compaction must not take
 }
 
 // errCramped ends a compaction before it fills the disk. Pebble then deletes its output, and loses nothing. So the store can try
@@ -164,41 +171,45 @@ type backgroundFile struct {
 var errCramped = fmt.Errorf("the disk has no room for a compaction: %w", syscall.ENOSPC)
 
 func (f *backgroundFile) Write(b []byte) (int, error) {
-	n, err := f.writeIfRoom(b)
-	worked := time.Since(f.resumed)
-	if worked < workAtOnce {
-		return n, err
+	f.buffer = append(f.buffer, b...)
+	if len(f.buffer) >= writeAtOnce {
+		if err := f.writeBuffer(); err != nil {
+			return 0, err
+		}
 	}
-	f.background.pause(worked, f.space != nil && !f.space.low())
-	f.resumed = time.Now()
-	return n, err
+	if worked := time.Since(f.resumed); worked >= workAtOnce {
+		f.background.countRuns()
+		f.background.pause(worked, f.space != nil && !f.space.low())
+		f.resumed = time.Now()
+	}
+	return len(b), nil
 }
 
-// writeIfRoom writes b, unless that would take a compaction beyond its room. Others may take that room at any time, so a full disk
-// ends the compaction in the same way.
-func (f *backgroundFile) writeIfRoom(b []byte) (int, error) {
-	if f.space == nil {
-		return f.File.Write(b)
+// writeBuffer writes the buffer, unless that would take a compaction beyond its room. Others may take that room at any time, so a full
+// disk ends the compaction in the same way. After an error, the buffer is empty too: Pebble closes the file only if a last sync succeeds.
+func (f *backgroundFile) writeBuffer() error {
+	b := f.buffer
+	if len(b) == 0 {
+		return nil
 	}
-	size := uint64(len(b))
-	if f.granted < size {
-		f.granted = min(f.space.roomAbove(f.leave), max(askRoomEvery, size))
+	f.buffer = b[:0]
+	if f.space != nil && f.space.roomAbove(f.leave) < uint64(len(b)) {
+		return errCramped
 	}
-	if f.granted < size {
-		return 0, errCramped
+	_, err := f.File.Write(b)
+	if f.space != nil && errors.Is(err, syscall.ENOSPC) {
+		return errCramped
 	}
-	f.granted -= size
-	n, err := f.File.Write(b)
-	if errors.Is(err, syscall.ENOSPC) {
-		err = errCramped
-	}
-	return n, err
+	return err
 }
 
-// judgeUrgency decides whether flushes and compactions may pause. It runs after each flush, and for each snapshot.
-// flusher.flushing must be held.
-func (d *disk) judgeUrgency() {
-	defer d.background.added.Add(-d.background.added.Load())
-	d.background.sublevels.Store(d.db.Metrics().Levels[0].Sublevels)
-	d.background.urgent.Store(d.background.sublevels.Load() >= urgentSublevels)
+func (f *backgroundFile) Sync() error     { return firstError(f.writeBuffer(), f.File.Sync()) }
+func (f *backgroundFile) SyncData() error { return firstError(f.writeBuffer(), f.File.SyncData()) }
+func (f *backgroundFile) Close() error    { return firstError(f.writeBuffer(), f.File.Close()) }
+
+func (f *backgroundFile) SyncTo(length int64) (fullSync bool, err error) {
+	if err := f.writeBuffer(); err != nil {
+		return false, err
+	}
+	return f.File.SyncTo(length)
 }

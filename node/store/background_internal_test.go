@@ -1,6 +1,8 @@
 package store
 
 import (
+	"bytes"
+	"io"
 	"log/slog"
 	"syscall"
 	"testing"
@@ -38,27 +40,29 @@ func (f slowFile) Write(b []byte) (int, error) {
 func TestTablesAreWrittenWithPauses(t *testing.T) {
 	const writes, table = 100, "000007.sst"
 	for name, c := range map[string]struct {
-		file                                   string
-		flush, unhurried, urgent, moving, full bool
-		sublevels                              int32
-		pause                                  time.Duration
+		file                                    string
+		flush, unhurried, closing, moving, full bool
+		sublevels                               int32
+		pause                                   time.Duration
 	}{
-		"a compaction":        {file: table, pause: workAtOnce},
-		"an urgent one":       {file: table, urgent: true, moving: true},
-		"one beside moves":    {file: table, moving: true, pause: yieldFor},
-		"with many runs":      {file: table, moving: true, sublevels: yieldSublevels, pause: workAtOnce},
-		"on a full disk":      {file: table, moving: true, full: true, pause: workAtOnce},
-		"a flush beside them": {file: table, moving: true, flush: true, pause: workAtOnce},
-		"one that has time":   {file: table, moving: true, flush: true, unhurried: true, pause: spreadFactor * workAtOnce},
-		"one without moves":   {file: table, flush: true, unhurried: true, pause: workAtOnce},
-		"another file":        {file: "MANIFEST-000001", moving: true},
+		"a compaction":            {file: table, pause: workAtOnce},
+		"an urgent one":           {file: table, sublevels: urgentSublevels, moving: true},
+		"in a closing store":      {file: table, closing: true, moving: true},
+		"two flushes after moves": {file: table, sublevels: yieldSublevels + 2, pause: workAtOnce},
+		"one beside moves":        {file: table, moving: true, pause: yieldFor},
+		"with many runs":          {file: table, moving: true, sublevels: yieldSublevels, pause: workAtOnce},
+		"on a full disk":          {file: table, moving: true, full: true, pause: workAtOnce},
+		"a flush beside them":     {file: table, moving: true, flush: true, pause: workAtOnce},
+		"one that has time":       {file: table, moving: true, flush: true, unhurried: true, pause: spreadFactor * workAtOnce},
+		"one without moves":       {file: table, flush: true, unhurried: true, pause: workAtOnce},
+		"another file":            {file: "MANIFEST-000001", moving: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d, category := new(disk), categoryCompaction
 			d.space.fs = slowFS{vfs.NewMem(), workAtOnce}
 			d.space.full.Store(c.full)
 			d.background.unhurried.Store(c.unhurried)
-			d.background.urgent.Store(c.urgent)
+			d.background.closing.Store(c.closing)
 			d.background.sublevels.Store(c.sublevels)
 			d.YieldToMoves(func() bool { return c.moving })
 			if c.flush {
@@ -68,9 +72,9 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 			require.NoError(t, err)
 			begun := time.Now()
 			for range writes {
-				n, err := file.Write([]byte("block"))
+				n, err := file.Write(make([]byte, writeAtOnce))
 				require.NoError(t, err)
-				require.Equal(t, 5, n)
+				require.Equal(t, writeAtOnce, n)
 			}
 			require.Equal(t, writes*(workAtOnce+c.pause), time.Since(begun), name)
 			require.NoError(t, file.Close())
@@ -78,24 +82,75 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 	}
 }
 
-// Installs flush Pebble themselves. If compactions waited beside that, Pebble would soon block all writes.
-func TestAnyFlushesEndTheYieldToMoves(t *testing.T) {
-	d, o := new(disk), Options{FS: vfs.NewMem(), MemTableBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
+// A table reaches the disk in large writes, and whole with any kind of sync.
+func TestTablesAreBuffered(t *testing.T) {
+	for name, end := range map[string]func(vfs.File) error{
+		"Sync": vfs.File.Sync, "SyncData": vfs.File.SyncData, "Close": vfs.File.Close,
+		"SyncTo": func(f vfs.File) error { _, err := f.SyncTo(1); return err },
+	} {
+		fs := backgroundFS{FS: vfs.NewMem(), background: new(background)}
+		file, err := fs.Create("000007.sst", categoryCompaction)
+		require.NoError(t, err)
+		onDisk := func() []byte {
+			reader, err := fs.FS.Open("000007.sst")
+			require.NoError(t, err)
+			content, err := io.ReadAll(reader)
+			require.NoError(t, firstError(err, reader.Close()))
+			return content
+		}
+		var written []byte
+		for i := range byte(20) {
+			block := bytes.Repeat([]byte{i}, 4096)
+			written = append(written, block...)
+			_, err := file.Write(block)
+			require.NoError(t, err)
+		}
+		require.Len(t, onDisk(), writeAtOnce, name)
+		require.NoError(t, end(file))
+		require.Equal(t, written, onDisk(), name)
+	}
+}
+
+// heldCompactionsFS lets compactions wait until release is closed.
+type heldCompactionsFS struct {
+	vfs.FS
+	release chan struct{}
+}
+
+func (f heldCompactionsFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == categoryCompaction {
+		<-f.release
+	}
+	return f.FS.Create(name, category)
+}
+
+// Installs flush Pebble themselves. If compactions waited beside that, Pebble would soon block all writes. When compactions have
+// caught up, the pauses must return without a further flush.
+func TestPausesFollowTheBacklog(t *testing.T) {
+	fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}
+	d, o := new(disk), Options{FS: fs, MemTableBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
 	d.YieldToMoves(func() bool { return true })
 	require.NoError(t, o.FS.MkdirAll("data", 0o700))
 	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &d.background, &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
-	require.True(t, d.background.makesWay())
-	for range yieldSublevels {
+	makesWay := func() bool { // as the writer of a table finds it
+		_, err := (&backgroundFile{background: &d.background}).Write(nil)
+		require.NoError(t, err)
+		return d.background.makesWay()
+	}
+	require.True(t, makesWay())
+	for range yieldSublevels + 1 { // Pebble may move the first table down
 		require.NoError(t, db.Set([]byte("key"), nil, pebble.NoSync))
 		require.NoError(t, db.Flush())
 	}
-	require.NoError(t, db.Close())
 	require.NotZero(t, d.background.flushed.Swap(0))
-	require.False(t, d.background.makesWay(), "also long after the flushes")
+	require.False(t, makesWay(), "also long after the flushes")
+	close(fs.release)
+	require.NoError(t, db.Compact(t.Context(), []byte("a"), []byte("z"), false))
+	require.True(t, makesWay())
+	require.NoError(t, db.Close())
 
 	synctest.Test(t, func(t *testing.T) {
-		d.background.added.Store(0)
 		d.background.noteFlush(pebble.FlushInfo{})
 		require.False(t, d.background.makesWay(), "more flushes may follow")
 		<-time.After(3 * yieldFor)
@@ -138,11 +193,14 @@ func TestCompactionsEndWithoutRoom(t *testing.T) {
 	} {
 		fs := tightFS{free: &c.free, left: &c.left}
 		table := &backgroundFile{File: tightFile{fs: fs}, space: &space{fs: fs}, leave: leave}
-		for range c.writes {
-			_, err := table.writeIfRoom(make([]byte, block))
-			require.NoError(t, err)
+		write := func() error {
+			table.buffer = make([]byte, block)
+			return table.writeBuffer()
 		}
-		_, err := table.writeIfRoom(make([]byte, block))
-		require.ErrorIs(t, err, errCramped)
+		for range c.writes {
+			require.NoError(t, write())
+		}
+		require.ErrorIs(t, write(), errCramped)
+		require.NoError(t, table.writeBuffer(), "Pebble must still be able to close the file")
 	}
 }

@@ -37,8 +37,8 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 	events := &pebble.EventListener{
 		BackgroundError: func(err error) { fail(err); scheduler.afterError(err) },
 		FlushEnd:        background.noteFlush,
-		TableIngested:   background.noteIngestion,
-		CompactionEnd:   scheduler.compactionEnded,
+		TableIngested:   func(pebble.TableIngestInfo) { background.outdated.Store(true) },
+		CompactionEnd:   func(info pebble.CompactionInfo) { background.outdated.Store(true); scheduler.compactionEnded(info) },
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			fail(&tablerepair.Error{Path: info.Path, Err: fmt.Errorf("%w: %s: %w; %s", ErrCorrupt, info.Path, info.Details, diskio.Advice)})
 		},
@@ -80,6 +80,8 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 		scheduler.Unregister()
 		return nil, nil, openError(err)
 	}
+	background.db.Store(db)
+	background.outdated.Store(true)
 	return db, full, nil
 }
 

@@ -157,7 +157,7 @@ func newDisk(dir string, options Options) *disk {
 	}
 	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
 	d.scratch.New = func() any { return new([]byte) }
-	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1), moved: make(chan struct{}, 1)}
+	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
 	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)
 	d.space.onLow = func() { notify(d.flusher.full) } // another program may have filled the disk of an idle store
 	d.collector = collector{
@@ -402,7 +402,7 @@ func (d *disk) Close() (err error) {
 			}
 		}()
 	}
-	d.background.urgent.Store(true)
+	d.background.closing.Store(true)
 	d.pruner.close()
 	d.collector.close()
 	d.reclaimer.close()

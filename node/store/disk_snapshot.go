@@ -72,7 +72,6 @@ func (d *disk) beginSnapshot(id ring.PartitionID) (*diskSnapshot, error) {
 			s.pin = p.run.at(s.seq + 1).Address()
 		}
 	}
-	notify(d.flusher.moved)
 	d.snapshotCount++
 	s.number = d.snapshotCount
 	d.snapshots[s] = struct{}{}

@@ -35,7 +35,6 @@ type flusher struct {
 	flushing sync.Mutex    // one flush at a time
 	worker                 // due: something changed since the last flush, or the disk is full
 	full     chan struct{} // capacity 1: enough was applied for a flush, or the disk has become low
-	moved    chan struct{} // capacity 1: a snapshot was begun or ingested
 }
 
 // flushEveryFull is the longest wait for a flush while the disk is full. It also applies if space is short and there
@@ -78,11 +77,6 @@ func (d *disk) flushLoop(ctx context.Context) error {
 				due = at
 				timer.Reset(time.Until(due))
 			}
-			continue
-		case <-d.flusher.moved:
-			d.flusher.flushing.Lock()
-			d.judgeUrgency()
-			d.flusher.flushing.Unlock()
 			continue
 		case <-d.flusher.full:
 		case <-timer.C:
@@ -179,6 +173,7 @@ func (d *disk) flush(always bool) error {
 		return firstError(err, batch.Close())
 	}
 	d.awaitApplies()
+	d.background.countRuns()
 	if err := d.flushStaged(false); err != nil {
 		return firstError(err, batch.Close())
 	}
@@ -200,7 +195,7 @@ func (d *disk) flush(always bool) error {
 	if err := d.flushData(); err != nil {
 		return err
 	}
-	d.judgeUrgency()
+	d.background.countRuns()
 	d.reclaimDeleted()
 	d.collector.wake()
 	d.pruner.wake()

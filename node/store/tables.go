@@ -121,7 +121,6 @@ func (d *disk) ingestTables(paths []string) error {
 	if err != nil {
 		return diskio.DataError(err)
 	}
-	notify(d.flusher.moved)
 	if stats.MemtableOverlappingFiles > 0 {
 		d.options.Logger.Error("tables of a snapshot overlap with what is being applied, which they never should",
 			"tables", stats.MemtableOverlappingFiles)
