@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/kringdb/kring/coordinator/state"
@@ -137,26 +139,23 @@ func (m *Plan) choose(in *Input) {
 	}
 	m.sortByRelief(in, queues[rankDrain:])
 	for at, queue := range queues {
-		for _, id := range bySenders(t, queue) {
+		used.sortBySenders(queue)
+		for _, id := range queue {
 			m.begin(in, &t.Partitions[id], rank(at), used)
 		}
 	}
 }
 
-// bySenders returns the partitions so that their primaries take turns. Neighbouring partitions often have the same primary, which
-// would otherwise send alone.
-func bySenders(t *ring.Table, queue []ring.PartitionID) []ring.PartitionID {
-	var turns [][]ring.PartitionID
-	taken := map[ring.NodeID]int{}
+// sortBySenders sorts partitions so that their primaries take turns. Moves in progress count as turns. Otherwise the first sender in
+// the queue would get each place that becomes free, and send alone.
+func (s *slots) sortBySenders(queue []ring.PartitionID) {
+	turns, taken := make(map[ring.PartitionID]uint32, len(queue)), maps.Clone(s.out)
 	for _, id := range queue {
-		sender := t.Partitions[id].Primary.Node
-		turn := taken[sender]
-		if turn == len(turns) {
-			turns = append(turns, nil)
-		}
-		turns[turn], taken[sender] = append(turns[turn], id), turn+1
+		sender := s.input.Table.Partitions[id].Primary.Node
+		turns[id] = taken[sender]
+		taken[sender] += s.input.parts(id)
 	}
-	return slices.Concat(turns...)
+	slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(turns[a], turns[b]) })
 }
 
 // begin starts the joiners of one partition that are due, within the limits, and counts the others.

@@ -39,6 +39,20 @@ func TestAllJoinersWorkFromTheStart(t *testing.T) {
 	}
 }
 
+// Places become free one by one, so the senders must take turns from one look to the next too.
+func TestSenderWithFewestMovesGoesFirst(t *testing.T) {
+	table, led := formedTable(t, 3, 64), map[ring.NodeID][]ring.PartitionID{}
+	for _, p := range table.Partitions {
+		led[p.Primary.Node] = append(led[p.Primary.Node], p.ID)
+	}
+	busy, idle := led["n1"], led["n2"]
+	used := newSlots(inputOf(table, viewOf(table, Healthy), nil), true)
+	used.take(&table.Partitions[busy[0]], "n4")
+	queue := []ring.PartitionID{busy[1], busy[2], idle[0], idle[1]}
+	used.sortBySenders(queue)
+	require.Equal(t, []ring.PartitionID{idle[0], busy[1], idle[1], busy[2]}, queue)
+}
+
 func TestHotAndSmallPartitionsMoveFirst(t *testing.T) {
 	table := joined(fiveNodes(t, 64), "n6")
 	m, begun := firstMoves(t, inputOf(table, viewOf(table, Healthy), nil))
