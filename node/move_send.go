@@ -127,8 +127,8 @@ func (o *outgoing) run() (err error) {
 	}
 	sum, chunk := newItemSum(), new(kringv1.SnapshotChunk)
 	reader := chunkReader{snapshot: snapshot}
-	n.budget.Yield(o.stream.Context(), o.id, n.budget.NextChunkBytes(o.id), time.Since(began)) // a small copy has no other turn
-	for {
+	for worked := time.Since(began); ; {
+		n.budget.Yield(o.stream.Context(), o.id, chunk.SizeVT(), worked) // before the first chunk too: a small copy has few others
 		began = time.Now()
 		if chunk.Items, err = reader.next(n.budget.NextChunkBytes(o.id)); err != nil {
 			return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
@@ -141,11 +141,10 @@ func (o *outgoing) run() (err error) {
 		if len(chunk.Items) == 0 {
 			chunk.Last, chunk.ItemsSent, chunk.Digest = true, sum.count, sum.digest.Sum64()
 		}
-		worked := time.Since(began)
+		worked = time.Since(began)
 		if err := o.send(chunk); err != nil || chunk.Last {
 			return err
 		}
-		n.budget.Yield(o.stream.Context(), o.id, chunk.SizeVT(), worked)
 	}
 }
 

@@ -25,7 +25,7 @@ const (
 	decisionTakes = 0.003               // on each node
 	writtenBytes  = 512                 // by a request: half of them write 1 KiB
 
-	chunkTakes, largeChunk = 0.5, 2.5 // times the pause after a chunk; a re-replication's chunk is larger
+	chunkTakes, largeChunk = 0.65, 2.0 // times the pause after a chunk; a re-replication's chunk is larger
 
 	baseLatency    = 0.005
 	clientsTimeout = 2.0

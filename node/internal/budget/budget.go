@@ -20,8 +20,8 @@ import (
 const (
 	// ChunkBytes is the size of the items in one message of a snapshot, unless one item is larger.
 	ChunkBytes = 256 << 10
-	// busyChunkBytes replaces it while clients send requests. It is about half a millisecond of work, for which a request may wait.
-	busyChunkBytes = 96 << 10
+	// busyChunkBytes replaces it while clients send requests. It is less than a millisecond of work, for which a request may wait.
+	busyChunkBytes = 128 << 10
 
 	defaultPlaces = 2   // see Places
 	olderPermille = 250 // of the time, if a leader of an older release says only that there are clients
@@ -183,11 +183,10 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 // disk and for a processor, so the pause grows with the node's load. Snapshots pause in turn, so requests run between any two chunks.
 func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, bytes int, worked time.Duration) {
 	b.worked.Add(int64(worked))
-	of, debt := b.spend(id, min(worked, longestWork*time.Duration(max(bytes/busyChunkBytes, 1))))
-	if of == nil || debt == 0 && bytes < busyChunkBytes/2 { // the end of a copy is not worth a turn
+	of, began := b.spend(id, min(worked, longestWork*time.Duration(max(bytes/busyChunkBytes, 1)))), time.Now()
+	if of == nil {
 		return
 	}
-	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, longestPause)
 	defer cancel()
 	select {
@@ -205,19 +204,19 @@ func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, bytes int, work
 	b.paused.Add(int64(time.Since(began)))
 }
 
-// spend takes time from a partition's buckets, and returns them with their debt; nil: the time has no limit.
-func (b *Budget) spend(id ring.PartitionID, worked time.Duration) (*buckets, time.Duration) {
+// spend takes time from a partition's buckets, and returns them; nil: the time has no limit.
+func (b *Budget) spend(id ring.PartitionID, worked time.Duration) *buckets {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	of := b.of(id)
 	b.used = time.Now()
 	if of.seconds.rate == 0 {
-		return nil, 0
+		return nil
 	}
 	of.seconds.owed += worked.Seconds()
 	of.seconds.debt(b.used)
 	of.seconds.owed = min(of.seconds.owed, of.seconds.rate*longestPause.Seconds())
-	return of, of.seconds.debt(b.used)
+	return of
 }
 
 // InUse reports whether moves take their part of the time beside clients. Other background work then makes way, because it would

@@ -189,19 +189,6 @@ func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
 	})
 }
 
-// On a busy node, each turn takes long. A small copy would spend a quarter of its turns on its last few bytes.
-func TestEndOfACopyPausesOnlyForItsTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := New()
-		b.Tell(&kringv1.TransferLimits{TimePermille: 500})
-		<-time.After(time.Second)
-		b.Yield(t.Context(), 1, 100, time.Microsecond)
-		require.Zero(t, b.Times().GetYieldMicros())
-		b.Yield(t.Context(), 1, 100, timeSavedFor)
-		require.InDelta(t, timeSavedFor.Microseconds(), b.Times().GetYieldMicros(), 5)
-	})
-}
-
 func TestWithoutClientsNothingPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New()
