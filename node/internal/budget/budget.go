@@ -26,9 +26,8 @@ const (
 	defaultPlaces = 2   // see Places
 	olderPermille = 250 // of the time, if a leader of an older release says only that there are clients
 
-	// An unused budget is saved up for so long. A busy node wakes a move late, and a CPU limit stops it for up to 100 ms. The move
-	// would otherwise lose its part.
-	savedFor = 100 * time.Millisecond
+	// An unused budget is saved up for so long. A busy node wakes a move late, and the move would otherwise lose its part.
+	bytesSavedFor, timeSavedFor = 100 * time.Millisecond, 20 * time.Millisecond
 	// shortestPause follows each chunk, even if time is saved up. While its processors have work, Go polls the network only every 10 ms.
 	shortestPause = time.Millisecond
 	// longestPause keeps a stalled disk from stopping moves for long afterwards.
@@ -59,14 +58,15 @@ type buckets struct {
 
 // bucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
 type bucket struct {
-	rate float64 // a second; 0: no limit
-	owed float64 // negative: saved
-	at   time.Time
+	rate     float64 // a second; 0: no limit
+	savedFor time.Duration
+	owed     float64 // negative: saved
+	at       time.Time
 }
 
 // debt returns how long b stays overdrawn.
 func (b *bucket) debt(now time.Time) time.Duration {
-	b.owed, b.at = max(b.owed-b.rate*now.Sub(b.at).Seconds(), -b.rate*savedFor.Seconds()), now
+	b.owed, b.at = max(b.owed-b.rate*now.Sub(b.at).Seconds(), -b.rate*b.savedFor.Seconds()), now
 	if b.rate == 0 {
 		b.owed = 0
 		return 0
@@ -74,9 +74,9 @@ func (b *bucket) debt(now time.Time) time.Duration {
 	return max(time.Duration(b.owed/b.rate*float64(time.Second)), 0)
 }
 
-func (b *bucket) setRate(rate float64, now time.Time) {
+func (b *bucket) setRate(rate float64, savedFor time.Duration, now time.Time) {
 	b.debt(now)
-	b.rate = rate
+	b.rate, b.savedFor = rate, savedFor
 }
 
 // New returns a Budget without limits.
@@ -95,10 +95,10 @@ func (b *Budget) Tell(limits *kringv1.TransferLimits) bool {
 	if limits.GetFetchesApartMicros() > 0 {
 		permille = cmp.Or(permille, olderPermille)
 	}
-	b.moves.bytes.setRate(float64(limits.GetBytesPerSecond()), now)
-	b.repairs.bytes.setRate(float64(limits.GetRepairBytesPerSecond()), now)
-	b.moves.seconds.setRate(float64(permille)/1000, now)
-	b.repairs.seconds.setRate(float64(limits.GetRepairTimePermille())/1000, now)
+	b.moves.bytes.setRate(float64(limits.GetBytesPerSecond()), bytesSavedFor, now)
+	b.repairs.bytes.setRate(float64(limits.GetRepairBytesPerSecond()), bytesSavedFor, now)
+	b.moves.seconds.setRate(float64(permille)/1000, timeSavedFor, now)
+	b.repairs.seconds.setRate(float64(limits.GetRepairTimePermille())/1000, timeSavedFor, now)
 	close(b.changed)
 	b.told, b.changed = limits, make(chan struct{})
 	return true

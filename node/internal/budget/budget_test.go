@@ -164,18 +164,6 @@ func TestSnapshotsKeepToTheirTime(t *testing.T) {
 	}
 }
 
-// A CPU limit stops the node during one of many chunks, which then seems slow. The time that the others have saved must cover that.
-func TestOneStoppedChunkLengthensNoPause(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := New()
-		b.Tell(&kringv1.TransferLimits{TimePermille: 600})
-		<-time.After(time.Second)
-		b.Yield(t.Context(), 1, busyChunkBytes, 0)
-		b.Yield(t.Context(), 1, busyChunkBytes, longestWork)
-		require.EqualValues(t, 2*shortestPause.Microseconds(), b.Times().GetYieldMicros())
-	})
-}
-
 // Saved time and concurrent snapshots must not let chunks follow each other: no request would be read meanwhile.
 func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
