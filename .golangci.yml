@@ -1,5 +1,8 @@
 version: "2"
 
+run:
+  build-tags: [sim]
+
 issues:
   max-issues-per-linter: 0
   max-same-issues: 0
@@ -59,7 +62,7 @@ linters:
             - {pkg: github.com/kringdb/kring/coordinator/state/statetest, desc: tests only}
             - {pkg: github.com/kringdb/kring/node/store/storetest, desc: tests only}
         only-coordinator-knows-gossip-and-raft:
-          files: ["!${base-path}/coordinator/**"]
+          files: ["!${base-path}/coordinator/**", "!${base-path}/cmd/e2e/sim/**"]
           deny:
             - {pkg: github.com/hashicorp, desc: gossip and raft stay behind package coordinator}
         only-cmd-sees-cmd:
@@ -219,7 +222,7 @@ linters:
         proto-is-the-bottom:
           files: ["${base-path}/proto/**"]
           list-mode: lax
-          allow: [github.com/kringdb/kring/proto]
+          allow: [github.com/kringdb/kring/proto, github.com/kringdb/kring/internal/system$]
           deny:
             - {pkg: github.com/kringdb/kring, desc: proto is below everything}
         gateway-is-alone:

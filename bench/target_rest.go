@@ -15,6 +15,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/kringdb/kring/internal/system"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -272,8 +273,7 @@ func problem(r *fasthttp.Response, kind Kind) error {
 
 // dial opens a TCP connection. Go already disables the delay of small writes by default.
 func dial(ctx context.Context, address string) (net.Conn, error) {
-	var d net.Dialer
-	c, err := d.DialContext(ctx, "tcp", address)
+	c, err := system.Dial(ctx, address)
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}

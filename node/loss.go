@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -54,5 +55,5 @@ func (e *engine) takeLosses() map[ring.NodeID]uint32 {
 }
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
+	return system.Dial(ctx, address)
 }

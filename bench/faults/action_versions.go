@@ -17,11 +17,20 @@ type Versions interface {
 const resetsFor = 30 * time.Second
 
 // allowResets accepts resets of watches until resetsFor after endResets.
-func (s *strike) allowResets() { s.load.shared.resetsUntil.Store(math.MaxInt64) }
+func (s *strike) allowResets() { s.load.AllowResets(true) }
 
 func endResets(_ context.Context, s *strike) error {
-	s.load.shared.resetsUntil.Store(int64(s.clock.Now() + resetsFor))
+	s.load.AllowResets(false)
 	return nil
+}
+
+// AllowResets says whether a fault drops the history of watches now. The checks accept their resets until 30 s after its end.
+func (l *Load) AllowResets(allowed bool) {
+	until := l.shared.clock.Now() + resetsFor
+	if allowed {
+		until = math.MaxInt64
+	}
+	l.shared.resetsUntil.Store(int64(until))
 }
 
 var versionActions = map[Kind]action{

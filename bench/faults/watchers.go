@@ -7,11 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/kringdb/kring/internal/system"
 )
 
 // Watcher is a Store that can watch keys.
@@ -43,7 +46,8 @@ func (r *REST) Watch(ctx context.Context, prefix, since string, take func(Change
 	if c.Token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.Token)
 	}
-	answer, err := (&http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true}).RoundTrip(request)
+	transport := &http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true, DialContext: system.Dialer(new(net.Dialer))}
+	answer, err := transport.RoundTrip(request)
 	if err != nil {
 		return err
 	}

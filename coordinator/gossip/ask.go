@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/memberlist"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/system"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -115,7 +116,7 @@ func (dialOnly) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
 }
 
 func (dialOnly) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
-	return net.DialTimeout("tcp", address, timeout)
+	return system.DialTimeout(address, timeout)
 }
 
 func (dialOnly) WriteTo([]byte, string) (time.Time, error) { return time.Now(), errors.ErrUnsupported }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -36,7 +37,7 @@ type Gossip struct {
 	list        atomic.Pointer[memberlist.Memberlist]
 	bootID      atomic.Uint64
 	address     atomic.Pointer[string]
-	events      *listEvents // of list; guarded by mu after New
+	events      *listEvents // of list; guarded by announcing after New
 	joined      atomic.Bool
 	joinAnswers joinAnswers
 	former      []string    // addresses from an earlier run
@@ -44,10 +45,13 @@ type Gossip struct {
 	// remembered is the text that was last written to Config.Remember.
 	remembered string
 
-	mu      sync.Mutex // serializes changes of meta, and Leave and Close
-	meta    *kringv1.GossipMeta
+	// announcing has one place. Whatever changes meta or list holds it, also while memberlist waits for the network. Readers never need it.
+	announcing chan struct{}
+	meta       *kringv1.GossipMeta
+	closed     atomic.Bool
+
+	mu      sync.Mutex
 	cluster string // ID of this process's cluster; empty: it belongs to none yet
-	closed  bool
 
 	seedsMu   sync.Mutex
 	lastSeeds []string // the last non-empty result of Seeds
@@ -83,7 +87,7 @@ func New(config Config) (*Gossip, error) {
 		return nil, err
 	}
 	g := &Gossip{config: config, logger: config.Logger, view: newView(config.Logger, encoded), meta: meta,
-		cluster: config.ClusterID}
+		cluster: config.ClusterID, announcing: make(chan struct{}, 1)}
 	g.view.cluster = meta.GetCluster()
 	advertise, err := config.advertised()
 	if err != nil {
@@ -102,11 +106,22 @@ func New(config Config) (*Gossip, error) {
 	return g, nil
 }
 
+// simulatedMachine is what gossip needs of a system.Machine.
+type simulatedMachine interface {
+	Gossip(address string) (memberlist.Transport, error)
+}
+
 // open binds the sockets and announces this process with g.meta at this address.
 func (g *Gossip) open(advertise netip.AddrPort) error {
 	mc := g.config.memberlistConfig(memberName(g.config.Role, g.config.ID, g.meta.GetBootId()), advertise, g.logger)
 	g.events = &listEvents{view: g.view}
 	mc.Delegate, mc.Events, mc.Alive, mc.Keyring = g.view, g.events, g.view, g.keys
+	if m := system.Simulated(); m != nil {
+		var err error
+		if mc.Transport, err = m.(simulatedMachine).Gossip(g.config.BindAddr); err != nil {
+			return fmt.Errorf("gossip: listen at %s: %w", g.config.BindAddr, err)
+		}
+	}
 	list, err := memberlist.Create(mc)
 	if err != nil {
 		return fmt.Errorf("gossip: listen at %s: %w", g.config.BindAddr, err)
@@ -242,12 +257,17 @@ func (g *Gossip) SetKeys(keys [][]byte, identity uint64) error {
 	return g.update(func(m *kringv1.GossipMeta) { m.Identity = identity })
 }
 
+// takeTurn waits for the place in announcing.
+func (g *Gossip) takeTurn() (release func()) {
+	g.announcing <- struct{}{}
+	return func() { <-g.announcing }
+}
+
 // update changes the metadata and queues it for gossip, unless the Gossip is closed. It returns before the update is
 // sent: memberlist sends it in the background, within about gossipInterval.
 func (g *Gossip) update(change func(*kringv1.GossipMeta)) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
+	defer g.takeTurn()()
+	if g.closed.Load() {
 		return nil
 	}
 	next := proto.CloneOf(g.meta)
@@ -272,16 +292,15 @@ func (g *Gossip) update(change func(*kringv1.GossipMeta)) error {
 // Leave announces a clean stop, waits up to timeout until the announcement is sent, and closes the Gossip. Other
 // members then see this one as dead and Leaving at once.
 func (g *Gossip) Leave(timeout time.Duration) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
+	defer g.takeTurn()()
+	if g.closed.Load() {
 		return nil
 	}
 	next := proto.CloneOf(g.meta)
 	next.Leaving = true
 	encoded, err := encodeMeta(next)
 	if err != nil {
-		return errors.Join(err, g.closeLocked())
+		return errors.Join(err, g.shutDown())
 	}
 	g.meta = next
 	g.view.setMeta(encoded)
@@ -292,22 +311,20 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 	if err != nil {
 		err = fmt.Errorf("gossip: leave: %w", err)
 	}
-	return errors.Join(err, g.closeLocked())
+	return errors.Join(err, g.shutDown())
 }
 
 // Close stops without an announcement, so other members detect a death. Close may be called several times, and after
 // Leave.
 func (g *Gossip) Close() error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.closeLocked()
+	defer g.takeTurn()()
+	return g.shutDown()
 }
 
-func (g *Gossip) closeLocked() error {
-	if g.closed {
+func (g *Gossip) shutDown() error {
+	if g.closed.Swap(true) {
 		return nil
 	}
-	g.closed = true
 	if list := g.list.Load(); list != nil {
 		if err := list.Shutdown(); err != nil {
 			return fmt.Errorf("gossip: close: %w", err)
@@ -432,10 +449,7 @@ func (g *Gossip) call(ctx context.Context, address string) {
 }
 
 func (g *Gossip) join(address string) {
-	g.mu.Lock()
-	closed := g.closed
-	g.mu.Unlock()
-	if closed {
+	if g.closed.Load() {
 		return
 	}
 	if _, err := g.list.Load().Join([]string{address}); err != nil {

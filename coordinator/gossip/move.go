@@ -99,9 +99,8 @@ func (g *Gossip) reopen(next netip.AddrPort) error {
 	if _, err := rand.Read(boot[:]); err != nil {
 		return fmt.Errorf("gossip: boot id: %w", err)
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
+	defer g.takeTurn()()
+	if g.closed.Load() {
 		return nil
 	}
 	old := g.list.Load()
@@ -122,7 +121,7 @@ func (g *Gossip) reopen(next netip.AddrPort) error {
 	g.meta = meta
 	g.view.setMeta(encoded)
 	if err := g.open(next); err != nil {
-		return errors.Join(err, g.closeLocked())
+		return errors.Join(err, g.shutDown())
 	}
 	return nil
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/kringdb/kring/internal/system"
 )
 
 // Two processes may run as the same member: a machine was cloned, or settings were copied. The one that ran first stays
@@ -220,7 +222,7 @@ func (g *Gossip) feel(m *Member, alone bool) pulse {
 	}
 	silence := ended
 	if m.GRPCAddress != "" && alone {
-		conn, err := net.DialTimeout("tcp", m.GRPCAddress, probeTimeout)
+		conn, err := system.DialTimeout(m.GRPCAddress, probeTimeout)
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			return ended
 		}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/kringdb/kring/internal/system"
 )
 
 const (
@@ -99,6 +101,9 @@ func (m *Meter) Total(least, window time.Duration, now time.Time) (total time.Du
 // CPU returns the CPU time that this process has used, and the number of cores that it may use. The time is 0 if the system does
 // not report it.
 func CPU() (used time.Duration, cores int) {
+	if system.Simulated() != nil { // computation takes no virtual time
+		return 0, 1
+	}
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err == nil {
 		used = time.Duration(usage.Utime.Nano() + usage.Stime.Nano())

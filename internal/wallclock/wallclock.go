@@ -4,7 +4,16 @@
 // faultdir.
 package wallclock
 
-import "time"
+import (
+	"time"
+
+	"github.com/kringdb/kring/internal/system"
+)
 
 // UnixNano returns t in nanoseconds since 1970. The caller must take t from time.Now.
-func UnixNano(t time.Time) int64 { return t.UnixNano() }
+func UnixNano(t time.Time) int64 {
+	if m := system.Simulated(); m != nil {
+		t = t.Add(m.ClockAhead())
+	}
+	return t.UnixNano()
+}

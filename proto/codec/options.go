@@ -7,6 +7,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/kringdb/kring/internal/system"
 )
 
 // Settings that both ends of a connection must agree on.
@@ -62,7 +64,7 @@ func ServerOptions() []grpc.ServerOption {
 // DialOptions returns the options for every gRPC connection of Kring. The caller adds the transport credentials.
 // Options given after them take precedence. Connections ignore the proxy settings of the environment.
 func DialOptions() []grpc.DialOption {
-	return []grpc.DialOption{
+	options := []grpc.DialOption{
 		grpc.WithDefaultCallOptions(
 			grpc.ForceCodecV2(Codec()),
 			grpc.MaxCallRecvMsgSize(MaxMessageBytes),
@@ -83,4 +85,8 @@ func DialOptions() []grpc.DialOption {
 		grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(),
 	}
+	if m := system.Simulated(); m != nil {
+		options = append(options, grpc.WithContextDialer(m.Dial))
+	}
+	return options
 }

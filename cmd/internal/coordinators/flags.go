@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"time"
 
@@ -19,6 +18,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/system"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -108,7 +108,7 @@ func (f *Flags) find(ctx context.Context) ([]string, error) {
 	defer cancel()
 	var failed error
 	for {
-		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", f.addresses[0]); err == nil {
+		if conn, err := system.Dial(ctx, f.addresses[0]); err == nil {
 			_ = conn.Close() // nothing was sent
 			return f.addresses, nil
 		}

@@ -39,6 +39,9 @@ func (n *nodeRunner) storeOptions() store.Options {
 	}
 	sizeStore(&o, n.config.MemoryBytes)
 	o.HistoryFor = n.config.History
+	if n.config.StoreSizes != nil {
+		n.config.StoreSizes(&o)
+	}
 	return o
 }
 

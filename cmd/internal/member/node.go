@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/node"
+	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
@@ -35,6 +36,10 @@ type NodeConfig struct {
 	CheckEvery      time.Duration // between checks of all data; 0: the default; negative: only on request
 	HTTP            *HTTP         // a gateway in the same process; nil: none
 	FS              vfs.FS        // nil: the system's
+
+	// A simulation has its own clock for leases, and small files. nil: the defaults.
+	Clock      func() replica.Time
+	StoreSizes func(*store.Options)
 }
 
 // NewNode opens a node and its disk. If the data directory is damaged, there is no node yet: Run first replaces the
@@ -119,6 +124,7 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	config.ServerOptions = n.config.Security.ServerOptions()
 	config.Logger, config.Registry, config.AuditWrites = n.config.Logger, n.registry, n.config.AuditWrites
 	config.Services = n.config.source(n.registry).Register
+	config.Clock = n.config.Clock
 	sizeNode(&config, n.config.MemoryBytes)
 	made, err := node.New(config)
 	if err != nil {

@@ -25,6 +25,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/internal/system"
 )
 
 const (
@@ -82,7 +83,7 @@ func NewWith(addresses []string, o Options) (*Client, error) {
 	}
 	c := &Client{token: o.Token, http: &http.Client{
 		Transport: &http.Transport{
-			DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
+			DialContext:         system.Dialer(&net.Dialer{Timeout: dialTimeout}),
 			Proxy:               http.ProxyFromEnvironment,
 			DisableCompression:  true, // values arrive exactly as they are stored
 			TLSHandshakeTimeout: dialTimeout,

@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+
+	"github.com/kringdb/kring/internal/system"
 )
 
 // ErrAddress means that an address is not written as IP:PORT.
@@ -50,7 +52,7 @@ func Listen(address string, insecure bool) (net.Listener, error) {
 	if err := CheckAddress(address, insecure); err != nil {
 		return nil, err
 	}
-	l, err := net.Listen("tcp", address)
+	l, err := system.Listen(address)
 	if err != nil {
 		return nil, err
 	}

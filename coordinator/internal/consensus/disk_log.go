@@ -76,7 +76,7 @@ func (l *diskLog) open() error {
 	if err := completeRotation(l.dir, meta); err != nil {
 		return errors.Join(err, meta.Close())
 	}
-	log, err := wal.Open(l.dir, wal.WithSegmentSize(walSegmentBytes), wal.WithMetaStore(meta),
+	log, err := wal.Open(l.dir, wal.WithSegmentSize(walSegmentBytes), wal.WithMetaStore(meta), wal.WithSegmentFiler(segmentsIn(l.dir)),
 		wal.WithLogger(newRaftLogger(l.logger).Named("log")))
 	if err != nil {
 		return errors.Join(err, meta.Close())

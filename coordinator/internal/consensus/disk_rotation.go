@@ -12,6 +12,8 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/segment"
 	"github.com/hashicorp/raft-wal/types"
+
+	"github.com/kringdb/kring/internal/system"
 )
 
 // completeRotation repairs a log whose change to the next segment file was interrupted by a crash or a failing disk.
@@ -33,7 +35,7 @@ func completeRotation(dir string, meta *metadb.BoltMetaDB) (err error) {
 	if !tail.SealTime.IsZero() {
 		return nil
 	}
-	filer := segment.NewFiler(dir, walfs.New())
+	filer := segmentsIn(dir)
 	old, err := filer.RecoverTail(tail)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // the library creates it
@@ -89,4 +91,17 @@ func copySegment(dir string, filer *segment.Filer, old types.SegmentWriter, info
 	}
 	info.SealTime, info.MaxIndex = time.Now(), old.LastIndex()
 	return info, errors.Join(err, w.Close())
+}
+
+// simulatedMachine is what the log needs of a system.Machine. A power cut drops the unsynced writes to its files.
+type simulatedMachine interface {
+	LogFiles(disk types.VFS) types.VFS
+}
+
+// segmentsIn returns the files of the log in dir.
+func segmentsIn(dir string) *segment.Filer {
+	if m := system.Simulated(); m != nil {
+		return segment.NewFiler(dir, m.(simulatedMachine).LogFiles(walfs.New()))
+	}
+	return segment.NewFiler(dir, walfs.New())
 }

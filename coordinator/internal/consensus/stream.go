@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/kringdb/kring/internal/system"
 )
 
 const (
@@ -70,7 +72,7 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	if isolated {
 		return nil, errIsolated
 	}
-	conn, err := net.DialTimeout("tcp", string(address), timeout)
+	conn, err := system.DialTimeout(string(address), timeout)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +92,7 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 func (s *stream) accepts(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
 	defer cancel()
-	raw, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	raw, err := system.Dial(ctx, address)
 	if err != nil {
 		return false
 	}

@@ -4,13 +4,16 @@ import (
 	"context"
 	"net"
 	"sync/atomic"
+
+	"github.com/kringdb/kring/internal/system"
 )
 
 // CountingDialer returns a dialer whose connections add the bytes that arrive to received. gRPC shows only whole messages, so nothing
 // else tells a large answer that is arriving from a silent node.
 func CountingDialer(received *atomic.Uint64) func(context.Context, string) (net.Conn, error) {
+	dial := system.Dialer(&net.Dialer{Control: setUserTimeout})
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := (&net.Dialer{Control: setUserTimeout}).DialContext(ctx, "tcp", address)
+		conn, err := dial(ctx, "tcp", address)
 		if err != nil {
 			return nil, err
 		}
