@@ -2,40 +2,43 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"net"
+	"net/netip"
 	"sync"
-	"syscall"
 	"testing"
 
+	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/internal/testkit/memnet"
 )
 
-// fabric is a network in memory that runs on virtual time. Each direction of a link can be cut. Data that is sent over
-// a cut link waits, as in TCP.
+// fabric gives names to the hosts of a network in memory.
 type fabric struct {
-	mu        sync.Mutex
-	hosts     int
-	listeners map[string]*memoryListener // by address
-	names     map[string]string          // address to host
-	cut       map[[2]string]bool         // from, to
-	resets    map[string]int             // by host
-	changed   chan struct{}              // closed and replaced when cut or resets change
+	network *memnet.Network
+
+	mu    sync.Mutex
+	hosts map[string]netip.Addr
+	mends map[[2]string]func() // of the cut links: from, to
 }
 
 func newFabric() *fabric {
-	return &fabric{
-		listeners: make(map[string]*memoryListener), names: make(map[string]string), cut: make(map[[2]string]bool),
-		resets: make(map[string]int), changed: make(chan struct{}),
-	}
+	return &fabric{network: memnet.New(0), hosts: map[string]netip.Addr{}, mends: map[[2]string]func(){}}
 }
 
-func (f *fabric) listen(_ testing.TB, host string) net.Listener {
+func (f *fabric) address(host string) netip.Addr {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.hosts++
-	l := newMemoryListener(&net.TCPAddr{IP: net.IPv4(127, 99, byte(f.hosts>>8), byte(f.hosts)), Port: 7000})
-	f.listeners[l.address.String()], f.names[l.address.String()] = l, host
+	if _, known := f.hosts[host]; !known {
+		f.hosts[host] = netip.AddrFrom4([4]byte{127, 99, 0, byte(len(f.hosts) + 1)})
+	}
+	return f.hosts[host]
+}
+
+func (f *fabric) listen(t testing.TB, host string) net.Listener {
+	ip := f.address(host)
+	l, err := f.network.Host(ip).Listen(netip.AddrPortFrom(ip, 0).String())
+	require.NoError(t, err)
 	return l
 }
 
@@ -44,108 +47,36 @@ func (f *fabric) dialOptions(host string) []grpc.DialOption {
 }
 
 func (f *fabric) dialer(host string) func(context.Context, string) (net.Conn, error) {
-	return func(ctx context.Context, address string) (net.Conn, error) {
-		f.mu.Lock()
-		l, to := f.listeners[address], f.names[address]
-		resets := f.resets[host] + f.resets[to]
-		f.mu.Unlock()
-		if l == nil {
-			return nil, fmt.Errorf("nothing was ever at %s", address)
-		}
-		c := &fabricConn{fabric: f, out: [2]string{host, to}, in: [2]string{to, host}, resets: resets, closed: make(chan struct{})}
-		if err := c.wait(ctx.Done(), c.out); err != nil {
-			return nil, err
-		}
-		var err error
-		c.Conn, err = l.dial(ctx)
-		return c, err
-	}
+	return f.network.Host(f.address(host)).Dial
 }
 
 // setCut cuts or restores the traffic from one host to another.
 func (f *fabric) setCut(from, to string, cut bool) {
+	link, source, destination := [2]string{from, to}, f.address(from), f.address(to)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.cut[[2]string{from, to}] = cut
-	close(f.changed)
-	f.changed = make(chan struct{})
+	switch mend := f.mends[link]; {
+	case cut && mend == nil:
+		f.mends[link] = f.network.Cut(source, destination)
+	case !cut && mend != nil:
+		mend()
+		delete(f.mends, link)
+	}
 }
 
 // reset breaks all connections of a host. Data that waits behind a cut link never arrives.
-func (f *fabric) reset(host string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.resets[host]++
-	close(f.changed)
-	f.changed = make(chan struct{})
-}
+func (f *fabric) reset(host string) { f.network.Reset(f.address(host)) }
 
 // isolate cuts or restores all traffic to and from a host.
 func (f *fabric) isolate(host string, cut bool) {
+	others := []string{clientHost}
 	f.mu.Lock()
-	others := make(map[string]bool)
-	for _, name := range f.names {
-		others[name] = true
+	for name := range f.hosts {
+		others = append(others, name)
 	}
 	f.mu.Unlock()
-	others[clientHost] = true
-	for other := range others {
-		if other != host {
-			f.setCut(host, other, cut)
-			f.setCut(other, host, cut)
-		}
+	for _, other := range others {
+		f.setCut(host, other, cut)
+		f.setCut(other, host, cut)
 	}
-}
-
-// fabricConn is the dialling end of a connection.
-type fabricConn struct {
-	net.Conn
-	fabric  *fabric
-	out, in [2]string
-	resets  int // of both hosts, when it was dialled
-	once    sync.Once
-	closed  chan struct{}
-}
-
-// wait waits until a direction is not cut.
-func (c *fabricConn) wait(done <-chan struct{}, direction [2]string) error {
-	for {
-		c.fabric.mu.Lock()
-		cut, changed := c.fabric.cut[direction], c.fabric.changed
-		broken := c.fabric.resets[direction[0]]+c.fabric.resets[direction[1]] != c.resets
-		c.fabric.mu.Unlock()
-		if broken {
-			return syscall.ECONNRESET
-		}
-		if !cut {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-done:
-			return context.DeadlineExceeded
-		case <-c.closed:
-			return net.ErrClosed
-		}
-	}
-}
-
-func (c *fabricConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if werr := c.wait(nil, c.in); werr != nil {
-		return 0, werr
-	}
-	return n, err
-}
-
-func (c *fabricConn) Write(b []byte) (int, error) {
-	if err := c.wait(nil, c.out); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(b)
-}
-
-func (c *fabricConn) Close() error {
-	c.once.Do(func() { close(c.closed) })
-	return c.Conn.Close()
 }

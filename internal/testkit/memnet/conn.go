@@ -1,0 +1,184 @@
+package memnet
+
+import (
+	"bytes"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// window is how many bytes one direction of a connection holds before writes wait.
+const window = 1 << 20
+
+// conn is one end of a connection.
+type conn struct {
+	host    *Host
+	address netip.AddrPort
+	peer    *conn
+	changed *sync.Cond
+
+	incoming        bytes.Buffer
+	arrivals        []arrival // of the bytes in incoming, in their order
+	closed, reset   bool
+	readBy, writeBy time.Time
+
+	timer *time.Timer // wakes the reader and the writer
+	due   time.Time   // of timer; zero: it does not run
+}
+
+type arrival struct {
+	at    time.Time
+	bytes int
+}
+
+func (h *Host) newConn(address netip.AddrPort) *conn {
+	c := &conn{host: h, address: address, changed: sync.NewCond(&h.network.mu)}
+	h.network.conns[c] = struct{}{}
+	return c
+}
+
+// wakeAt wakes the reader and the writer at t or earlier.
+func (c *conn) wakeAt(t time.Time) {
+	if t.IsZero() || !c.due.IsZero() && !t.Before(c.due) {
+		return
+	}
+	c.due = t
+	if c.timer != nil {
+		c.timer.Reset(time.Until(t))
+		return
+	}
+	c.timer = time.AfterFunc(time.Until(t), func() { c.change(func() { c.due = time.Time{} }) })
+}
+
+func (c *conn) change(do func()) {
+	c.host.network.mu.Lock()
+	defer c.host.network.mu.Unlock()
+	do()
+	c.changed.Broadcast()
+}
+
+// broken returns why an operation with this deadline fails, or nil.
+func (c *conn) broken(deadline, now time.Time) error {
+	switch {
+	case c.closed:
+		return net.ErrClosed
+	case c.reset:
+		return syscall.ECONNRESET
+	case !deadline.IsZero() && !now.Before(deadline):
+		return os.ErrDeadlineExceeded
+	}
+	return nil
+}
+
+func (c *conn) Read(b []byte) (int, error) {
+	n := c.host.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for ; ; c.changed.Wait() {
+		now := time.Now()
+		switch err := c.broken(c.readBy, now); {
+		case c.host.paused && !c.closed:
+			continue
+		case err != nil:
+			return 0, failure("read", err)
+		case len(b) == 0:
+			return 0, nil
+		case n.isCut(c.peer.host.ip, c.host.ip):
+		case len(c.arrivals) > 0 && c.arrivals[0].at.After(now):
+			c.wakeAt(c.arrivals[0].at)
+		case len(c.arrivals) > 0:
+			return c.take(b, now)
+		case c.peer.closed:
+			return 0, io.EOF
+		}
+		c.wakeAt(c.readBy)
+	}
+}
+
+// take reads the bytes that have arrived.
+func (c *conn) take(b []byte, now time.Time) (int, error) {
+	if c.incoming.Len() >= window {
+		c.peer.changed.Broadcast()
+	}
+	count := 0
+	for count < len(b) && len(c.arrivals) > 0 && !c.arrivals[0].at.After(now) {
+		first := &c.arrivals[0]
+		part := min(len(b)-count, first.bytes)
+		count, first.bytes = count+part, first.bytes-part
+		if first.bytes == 0 {
+			c.arrivals = c.arrivals[1:]
+		}
+	}
+	return c.incoming.Read(b[:count])
+}
+
+func (c *conn) Write(b []byte) (int, error) {
+	n, from, to := c.host.network, c.host.ip, c.peer.host.ip
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for ; ; c.changed.Wait() {
+		now := time.Now()
+		switch err := c.broken(c.writeBy, now); {
+		case c.host.paused && !c.closed:
+			continue
+		case err != nil:
+			return 0, failure("write", err)
+		case c.peer.closed && !n.isCut(from, to) && !n.isCut(to, from):
+			return 0, failure("write", syscall.EPIPE)
+		case len(b) == 0:
+			return 0, nil
+		case c.peer.incoming.Len() < window:
+			n.traffic.Writes++
+			n.traffic.Bytes += int64(len(b))
+			c.peer.expect(len(b), now, n.delay(from, to))
+			return c.peer.incoming.Write(b)
+		}
+		c.wakeAt(c.writeBy)
+	}
+}
+
+func (c *conn) expect(bytes int, now time.Time, delay time.Duration) {
+	c.arrivals = append(c.arrivals, arrival{now.Add(delay), bytes})
+	if delay == 0 {
+		c.changed.Broadcast()
+	} else {
+		c.wakeAt(now.Add(delay))
+	}
+}
+
+func (c *conn) close() {
+	c.closed = true
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+	delete(c.host.network.conns, c)
+	c.changed.Broadcast()
+	c.peer.changed.Broadcast()
+}
+
+func (c *conn) Close() error {
+	c.change(c.close)
+	return nil
+}
+
+func (c *conn) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(c.address) }
+func (c *conn) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(c.peer.address) }
+
+func (c *conn) SetDeadline(t time.Time) error {
+	c.change(func() { c.readBy, c.writeBy = t, t })
+	return nil
+}
+
+func (c *conn) SetReadDeadline(t time.Time) error {
+	c.change(func() { c.readBy = t })
+	return nil
+}
+
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	c.change(func() { c.writeBy = t })
+	return nil
+}
