@@ -64,6 +64,7 @@ func (c *Coordinator) changePartitions(_ context.Context, req *kringv1.ChangePar
 		}
 		places = append(places, i)
 		desired := ringpb.ToPartition(change.GetDesired())
+		c.beats.noteAdditions(t.Partition(desired.ID), &desired)
 		canWait = canWait && ring.CanWait(t.Partition(desired.ID), &desired, int(t.Settings.MinInSync))
 		passed = append(passed, &kringv1.ChangePartitionCommand{
 			ExpectedEpoch: change.GetExpectedEpoch(), Desired: change.GetDesired(), Reason: state.Cut(change.GetReason(), state.MaxReasonBytes),

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/kringdb/kring/coordinator/plan"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/ringpb"
 )
 
 // This file has the two halves of a failover: view decides which nodes have failed, and failOver replaces them.
@@ -61,6 +63,7 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 		b.disk.Judge(&c, m)
 		v[m.Node] = c
 	}
+	maps.DeleteFunc(h.reached, func(id ring.NodeID, _ bool) bool { return v[id].Health != plan.Failed })
 	h.noteSidelinedCopies(t, v)
 	return v
 }
@@ -205,6 +208,33 @@ func namesOf(reporters []report) string {
 	return strings.Join(ids, ", ")
 }
 
+// noteAdditions records the nodes that a primary adds to an in-sync set. Such a node answers and syncs, even if it counts as failed: its
+// next heartbeat is on its way, or it is cut off from the coordinators only. If a failover removed it again, the primary would add it
+// again, as fast as raft decides. So for the rest of this failure, its primaries alone remove it, as they do any silent follower.
+func (h *heartbeats) noteAdditions(before, desired *ring.Partition) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, r := range desired.InSync {
+		if !before.IsInSync(r) {
+			h.reached[r.Node] = true
+		}
+	}
+}
+
+// withoutUndoing drops the changes of a failover that only remove followers which a primary has reached.
+func (h *heartbeats) withoutUndoing(t *ring.Table, changes []*kringv1.ChangePartitionCommand) []*kringv1.ChangePartitionCommand {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.DeleteFunc(changes, func(change *kringv1.ChangePartitionCommand) bool {
+		next := ringpb.ToPartition(change.GetDesired())
+		p := t.Partition(next.ID)
+		needed := func(r ring.Replica) bool {
+			return !t.Holds(r) || p.IsInSync(r) && !next.IsInSync(r) && !h.reached[r.Node]
+		}
+		return next.Primary == p.Primary && !slices.ContainsFunc(p.InSync, needed) && !slices.ContainsFunc(p.Joining, needed)
+	})
+}
+
 const setBackEvery = time.Minute // between two logged errors
 
 // failOver and markMembers are the leader's steps that keep partitions available. Each reads the newest partition map
@@ -217,7 +247,7 @@ func (l *leader) failOver(now time.Time) error {
 	if !t.Formed() || v == nil || t.Version == l.allWell && !v.AnyFailed() {
 		return nil
 	}
-	changes := plan.Failover(t, v, l.preferredOf(t))
+	changes := l.beats.withoutUndoing(t, plan.Failover(t, v, l.preferredOf(t)))
 	if len(changes) == 0 {
 		if !v.AnyFailed() {
 			l.allWell = t.Version

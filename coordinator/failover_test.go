@@ -355,3 +355,34 @@ func TestANodeThatLacksTheNewestMapProvesNoSetBack(t *testing.T) {
 		require.Equal(t, want, reports["n1"].SetBack, "the status, %d versions behind", behind)
 	}
 }
+
+// TestFailoverUndoesNoAddition: n3 sends no heartbeats, but a primary reaches it.
+func TestFailoverUndoesNoAddition(t *testing.T) {
+	h, table := listener(), statetest.Formed(t).State.Table
+	failover := func(at int) (followers, primaries int) {
+		v := h.view(table, func(ring.NodeID) bool { return true }, after(at))
+		for _, change := range h.withoutUndoing(table, plan.Failover(table, v, nil)) {
+			if table.Partitions[change.GetDesired().GetId()].Primary.Node == "n3" {
+				primaries++
+			} else {
+				followers++
+			}
+		}
+		return followers, primaries
+	}
+	beats(t, h, 0, 4000, nil, 1, 2, 4)
+	followers, primaries := failover(4000)
+	require.NotZero(t, followers)
+	require.NotZero(t, primaries)
+
+	h.noteAdditions(&ring.Partition{}, &ring.Partition{InSync: []ring.Replica{table.Member("n3").Replica()}})
+	stillFollowers, stillPrimaries := failover(4000)
+	require.Zero(t, stillFollowers, "the primaries would add it again")
+	require.Equal(t, primaries, stillPrimaries, "a failed primary is replaced")
+
+	beats(t, h, 4200, 4200, nil, 1, 2, 3, 4)
+	failover(4200)
+	beats(t, h, 4400, 8000, nil, 1, 2, 4)
+	stillFollowers, _ = failover(8000)
+	require.Equal(t, followers, stillFollowers, "this is another failure")
+}

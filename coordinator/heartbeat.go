@@ -38,6 +38,7 @@ type heartbeats struct {
 	gateways  map[string]gatewayBeat
 	following map[ring.NodeID]bool // as of the last view: the sidelined nodes of which every sidelined copy follows the log
 	compared  comparison
+	reached   map[ring.NodeID]bool // failed nodes that a primary has added to an in-sync set; see noteAdditions
 
 	permits permits // has a lock of its own
 }
@@ -89,7 +90,7 @@ type gatewayBeat struct {
 func newHeartbeats(silentAfter, hungAfter time.Duration, minDiskFree uint64) *heartbeats {
 	return &heartbeats{
 		silentAfter: silentAfter, hungAfter: hungAfter, minDiskFree: minDiskFree,
-		nodes: map[ring.NodeID]beat{}, gateways: map[string]gatewayBeat{},
+		nodes: map[ring.NodeID]beat{}, gateways: map[string]gatewayBeat{}, reached: map[ring.NodeID]bool{},
 	}
 }
 
@@ -130,6 +131,7 @@ func (h *heartbeats) follow() {
 	clear(h.nodes)
 	h.following = nil
 	clear(h.gateways)
+	clear(h.reached)
 }
 
 // check refuses a heartbeat if its sender is not the newest start of the node in the partition map.
