@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -80,10 +81,11 @@ func TestDamagedStrayCopy(t *testing.T) {
 		f.put(keys[0], f.noise(1000))
 		f.flipValue(out, keys[30], ".sst")
 
-		waiting := f.check(out, func() {})
-		require.Contains(t, waiting.GetDamage(), "no longer in use")
-		await.Until(t, "the check is complete", func() bool { return !out.node.checker.State().GetRunning() })
-		require.Empty(t, out.node.checker.State().GetDamage())
+		began := time.Now()
+		state := f.check(out, func() {})
+		require.Empty(t, state.GetDamage(), "kring check --wait ends at the first report of damage")
+		require.False(t, state.GetRunning())
+		require.Greater(t, time.Since(began), strayFor/2)
 		require.Zero(t, out.node.repairer.Damage().Pending)
 	})
 }

@@ -20,7 +20,7 @@ const (
 	repairRetryMin  = 100 * time.Millisecond
 	repairRetryMax  = 10 * time.Second // far below the time for which a node keeps a stray copy: a returning node may have the only intact copy
 	repairPatience  = 10 * time.Second // damage is reported once its repair has failed for this long
-	strayPatience   = 90 * time.Second // a check waits so long for the deletion of a damaged stray copy
+	strayPatience   = 90 * time.Second // the same for damage in a stray copy, which ends with the deletion of that copy
 	replaceAfter    = 5 * time.Minute  // if a table stays damaged for this long, the node asks for an empty store
 	replaceHeadroom = 512 << 20        // free bytes that an empty store needs besides the size of the damaged one
 )
@@ -130,7 +130,11 @@ func (r *Repairer) noteFound(err error) {
 func (r *Repairer) stuck() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.since.IsZero() && time.Since(r.since) >= repairPatience {
+	patience := repairPatience
+	if errors.Is(r.failure, errStray) {
+		patience = strayPatience
+	}
+	if !r.since.IsZero() && time.Since(r.since) >= patience {
 		return r.failure
 	}
 	return r.overdue()
@@ -145,16 +149,9 @@ func (r *Repairer) overdue() error {
 	return r.found
 }
 
-// awaitsDeletion reports whether the damage should soon end with its stray copy.
-func (r *Repairer) awaitsDeletion() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return errors.Is(r.failure, errStray) && time.Since(r.since) < strayPatience
-}
-
 // settle waits until no damage is pending, or its repair is stuck.
 func (r *Repairer) settle(ctx context.Context) error {
-	for r.Damage().Pending > 0 && (r.stuck() == nil || r.awaitsDeletion()) {
+	for r.Damage().Pending > 0 && r.stuck() == nil {
 		if !backoff.Pause(ctx, repairApart) {
 			return ctx.Err()
 		}
