@@ -5,6 +5,7 @@
 #   make test     most tests, in 4 minutes    make test-all  the other tests
 #   make race    the concurrent packages under the race detector
 #   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
+#   make sim-cluster  whole clusters on virtual time, with overlapping faults (SEEDS=20 FIRST=1)    make sim-large  the same with 100 nodes
 #   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date, the dashboard's
 #                 types; needs npm
 #   make proto    regenerate the protocol's Go code
@@ -52,7 +53,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test test-all sim race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: run build test test-all sim sim-cluster sim-large race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 run: build
 	$(BIN)/kring dev --demo
@@ -84,6 +85,16 @@ test-clients: build
 
 sim:
 	$(SIM) -timeout 0 -seeds $(SEEDS) -first $(FIRST)
+
+# docs/internals/simulation.md says why these need a flag of the linker.
+SIM_CLUSTER := $(GO) test -vet=off -tags sim -ldflags=-checklinkname=0 -timeout 0 -count=1 -v ./cmd/e2e/sim
+
+sim-cluster: SEEDS = 20
+sim-cluster:
+	$(SIM_CLUSTER) -run '^TestCluster$$' -seeds $(SEEDS) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
+
+sim-large:
+	$(SIM_CLUSTER) -run '^TestLargeCluster$$' -nodes $(or $(NODES),100) -reports $(REPORTS) $(TEST_FLAGS)
 
 # In Go 1.26 the race detector crashes when two threads run timers of one testing/synctest bubble. Go 1.27 does not. The go
 # command fetches it.

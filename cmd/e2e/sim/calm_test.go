@@ -1,0 +1,88 @@
+//go:build sim
+
+package sim
+
+import (
+	"context"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// calmOperations run without faults, so that their predictions must hold.
+func calmOperations() acts {
+	return acts{"operation", map[string]act{"predicted-drain": predictedDrain, "damage-stray-copy": damageStrayCopy}}
+}
+
+// predictedDrain compares the dry run of a drain, and each remaining time, with what follows.
+func predictedDrain(c *cluster, begun func()) {
+	s := c.spare()
+	if s == nil {
+		return
+	}
+	begun()
+	c.limit(pick[uint64](c.world, 64<<10, 250<<10, 64<<20), 8)
+	c.awaitRest()
+	request := api.OperationRequest{Kind: "drain", Node: s.id}
+	plan, err := ask(c.world, func(ctx context.Context) (*api.Plan, error) {
+		plan, _, err := c.rest.Try(ctx, request)
+		return plan, err
+	})
+	if !c.check(progress, err == nil, "the dry run of a drain of %s fails: %v", s, err) {
+		return
+	}
+	began := time.Now()
+	o, err := ask(c.world, func(ctx context.Context) (*api.Operation, error) { return c.rest.Start(ctx, request, "predicted") })
+	if !c.check(progress, err == nil, "the drain of %s does not begin: %v", s, err) {
+		return
+	}
+	c.later = append(c.later, func() { c.undrain(s) })
+	promised := map[time.Time]time.Duration{began: time.Duration(plan.DurationMillis) * time.Millisecond}
+	c.await("the drain ends", func() error {
+		now, err := ask(c.world, func(ctx context.Context) (*api.Operation, error) { return c.rest.Operation(ctx, o.ID) })
+		if err != nil {
+			return err
+		}
+		if o = now; o.Progress != nil && o.Progress.EtaMillis > 0 {
+			promised[time.Now()] = time.Duration(o.Progress.EtaMillis) * time.Millisecond
+		}
+		if o.Ended == nil {
+			return errorOf("it is " + o.State)
+		}
+		return nil
+	})
+	if !c.check(progress, o.State == "done" && o.Moved != nil, "the drain has ended as %+v", o) {
+		return
+	}
+	c.say("predicted: %d copies in %d ms; moved: %+v", plan.Copies, plan.DurationMillis, *o.Moved)
+	c.check(cost, o.Moved.Copies <= plan.Copies*3/2+2, "the dry run has announced %d copies, and %d have moved", plan.Copies, o.Moved.Copies)
+	const factor, slack = 3, 5 * time.Second
+	for at, left := range promised {
+		took := o.Ended.Sub(at)
+		c.check(truth, took <= factor*left+slack && left <= factor*took+slack,
+			"%v after its start, a drain has announced %v more, and has taken %v", at.Sub(began), left, took)
+	}
+}
+
+// awaitRest waits until no copy moves.
+func (c *cluster) awaitRest() {
+	c.await("the moves end", func() error {
+		moves, err := ask(c.world, c.rest.Rebalance)
+		if err == nil && moves.MovesLeft > 0 {
+			return errorOf("moves are left: " + moves.LimitedBy)
+		}
+		return err
+	})
+}
+
+// damageStrayCopy damages a node that has just given its copies away, while the clients keep writing to them.
+func damageStrayCopy(c *cluster, begun func()) {
+	s := c.spare()
+	if s == nil {
+		return
+	}
+	c.achieve(words("drain %s --wait", s.id), c.ofNode(s, func(n *api.Node) bool { return n.Copies > 0 }))
+	c.damage(s, ".sst", begun)
+	c.heal()
+	c.undrain(s)
+}

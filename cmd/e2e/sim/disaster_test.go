@@ -1,0 +1,214 @@
+//go:build sim
+
+package sim
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring"
+)
+
+// protection is a continuous backup with retention, and a standby that follows it.
+type protection struct {
+	source, standby *cluster
+	ledger          *ledger
+	target          string
+	backup, applier *job
+}
+
+func (c *cluster) protect(kept *ledger) *protection {
+	p := &protection{source: c, ledger: kept, target: filepath.Join(c.dir, "target")}
+	s := shape{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Replicas: 1, MinInSync: 1}
+	if c.chance(30) {
+		s.Nodes, s.Replicas, s.MinInSync = 3, 2, 2
+	}
+	p.standby = c.newCluster("standby/", s)
+	p.standby.readOnly = promise{}
+	follow := func() {
+		p.applier = p.standby.startJob("restore", p.target, "--follow")
+		c.sleep(3 * time.Second)
+		p.standby.readOnly = promise{since: time.Now(), holds: true}
+		status := p.standby.writable(p.standby.of(identity.Gateway)[0])
+		c.check(truth, status != http.StatusOK, "a balancer finds a cluster writable whose applier has started 3 s ago")
+	}
+	early := c.chance(30) // before the first backup exists
+	if early {
+		follow()
+	}
+	p.backup = c.startJob(slices.Concat(words("backup %s --continuous --every 1m", p.target),
+		words("%s", pick(c.world, "--keep-daily 14", "--keep 1", "--keep-within 1h")))...)
+	if !early {
+		follow()
+	}
+	p.awaitStandby()
+	p.standby.observe()
+	return p
+}
+
+// awaitStandby adds keys to the ledger, and waits until the standby has all. So the backup has them too.
+func (p *protection) awaitStandby() {
+	p.ledger.add(p.source, 10)
+	p.source.await("the standby has all keys", func() error {
+		missing, err := p.ledger.missing(p.standby)
+		if len(missing) > 0 {
+			return errorOf("it lacks " + missing[0] + "; the applier has said: " + lastLines(p.applier.last.output, 2))
+		}
+		return err
+	})
+}
+
+// undergoDisasters runs two recoveries in a row. After each, all keys must be back that the backup had before.
+func (p *protection) undergoDisasters() {
+	c, all := p.source, disasters(p)
+	names := all.some(c.world, 100)
+	for range 2 {
+		p.awaitStandby()
+		all.try(c, names...)
+		c.heal()
+		p.standby.heal()
+		p.ledger.audit(c)
+	}
+	p.awaitStandby()
+	switches(p).try(c, switches(p).some(c.world, 100)...)
+}
+
+func disasters(p *protection) acts {
+	ofStandby := func(do act) act { return func(_ *cluster, begun func()) { do(p.standby, begun) } }
+	all := map[string]act{
+		"lost-copies":         func(_ *cluster, begun func()) { p.loseCopies(begun) },
+		"wrong-delete":        func(_ *cluster, begun func()) { p.deleteByMistake(begun) },
+		"standby-lost-copies": ofStandby(func(c *cluster, begun func()) { c.destroyPartition(begun) }),
+	}
+	for _, name := range []string{"blackout", "restore-coordinators", "rebuild-coordinators"} {
+		all["source-"+name], all["standby-"+name] = recoveries().all[name], ofStandby(recoveries().all[name])
+	}
+	return acts{"recovery", all}
+}
+
+// destroyPartition loses all disks with a copy of one partition, and follows "Every in-sync copy is lost". It returns the output of
+// kring recover, and the partitions that this has announced as lost.
+func (c *cluster) destroyPartition(begun func()) (r result, announced []uint32) {
+	begun()
+	if len(c.holders()) <= c.replicas { // kring recover needs a node that runs
+		c.admit(c.add(identity.Node))
+		c.heal()
+	}
+	c.awaitRest()
+	var lost []*server
+	c.await("the partition map", func() error {
+		table, err := get[api.Ring](c, api.RingPath)
+		if err == nil {
+			chosen := pick(c.world, table.Partitions...)
+			lost = slices.DeleteFunc(c.of(identity.Node), func(s *server) bool { return !chosen.Holds(s.id) })
+		}
+		return err
+	})
+	c.say("  of %v", lost)
+	c.causes += 2 * len(lost) // each fails, and is filled again
+	release := c.hold(lost...)
+	for _, s := range lost {
+		s.kill()
+	}
+	c.sleep(c.between(5*time.Second, 8*time.Second))
+	offline, err := ask(c.world, c.rest.Offline)
+	if !c.check(truth, err == nil && len(offline.Partitions) > 0, "no partition is offline, although %v are dead: %v", lost, err) {
+		return r, nil
+	}
+	for i := range offline.Partitions {
+		announced = append(announced, offline.Partitions[i].Partition)
+	}
+	r = c.insist(words("recover --yes --accept-empty"))
+	for _, s := range lost {
+		c.refill(s)
+	}
+	release()
+	c.heal()
+	return r, announced
+}
+
+func (p *protection) loseCopies(begun func()) {
+	c := p.source
+	recovered, announced := c.destroyPartition(begun)
+	missing, err := p.ledger.missing(c)
+	c.check(progress, err == nil, "the keys cannot be read after kring recover: %v", err)
+	for _, key := range missing {
+		id := uint32(ring.PartitionOf([]byte(key), c.shape.Partitions))
+		c.check(safety, slices.Contains(announced, id), "%s of partition %d is lost, and kring recover has announced only %v", key, id, announced)
+	}
+	c.sleep(c.between(0, 20*time.Second)) // the operator reads the manual, and the jobs keep running
+	steps := recovered.commands()
+	if len(steps) == 0 {
+		steps = [][]string{words("restore %s --merge", p.target)}
+	}
+	for _, step := range steps {
+		// The restore names the command that ends the hold on its moment. The standby then follows again.
+		for _, next := range c.insist(step).commands() {
+			c.insist(next)
+		}
+	}
+}
+
+// deleteByMistake follows "I deleted the wrong keys". The standby follows the deletion and the restore without a question.
+func (p *protection) deleteByMistake(begun func()) {
+	c := p.source
+	begun()
+	before := time.Now()
+	c.insist(words("del --prefix %s1", ledgerPrefix))
+	c.await("the standby deletes the keys too", func() error {
+		missing, err := p.ledger.missing(p.standby)
+		if err == nil && len(missing) == 0 {
+			return errors.New("it has all")
+		}
+		return err
+	})
+	c.insist(words("restore %s --prefix %s --merge --at %s", p.target, ledgerPrefix, before.UTC().Format(time.RFC3339Nano)))
+}
+
+// switches end a run: the standby takes over.
+func switches(p *protection) acts {
+	return acts{"recovery", map[string]act{
+		"planned-switch": func(c *cluster, begun func()) {
+			begun()
+			p.ledger.add(c, 10) // the standby may not have these yet
+			c.close()
+			p.promote("--fail-on-gap")
+		},
+		"lost-region": func(c *cluster, begun func()) {
+			begun()
+			for _, s := range c.servers {
+				s.cutPower()
+			}
+			c.last()
+			p.promote()
+		},
+		"lost-cluster": func(c *cluster, begun func()) {
+			begun()
+			p.backup.end()
+			for _, s := range c.servers {
+				c.retire(s)
+			}
+			next := c.newCluster("next/", shape{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 8, Replicas: 3, MinInSync: 2})
+			next.insist(words("restore %s --settings", p.target))
+			p.ledger.audit(next)
+		},
+	}}
+}
+
+func (p *protection) promote(flags ...string) {
+	c := p.standby
+	c.readOnly = promise{}
+	c.insist(append(words("restore %s --promote", p.target), flags...))
+	c.readOnly = promise{since: time.Now()}
+	_, err := ask(c.world, func(ctx context.Context) ([]api.BatchAnswer, error) {
+		return c.rest.Atomic(ctx, []byte(`{"key":"promoted","value":"yes"}`), "")
+	})
+	c.check(truth, err == nil, "the promoted cluster takes no write: %v", err)
+	p.ledger.audit(c)
+}

@@ -1,0 +1,235 @@
+//go:build sim
+
+package sim
+
+import (
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/identity"
+)
+
+var (
+	anyRole  = []identity.Role{identity.Coordinator, identity.Node, identity.Gateway}
+	withDisk = []identity.Role{identity.Coordinator, identity.Node}
+)
+
+// faultActs are the faults that docs/reference/faults.md says a cluster survives without an operator.
+func faultActs() acts {
+	return acts{"fault", map[string]act{
+		"kill":      ending(func(s *server) func() { s.kill(); return func() {} }),
+		"power-cut": ending((*server).cutPower),
+		"stop":      ending(func(s *server) func() { s.stop(); return func() {} }),
+		"pause":     pauseProcess,
+		"flip-bit":  flipBitOfNode,
+		"twin":      startTwin,
+		"cut":       cutLink,
+		"cut-zone":  cutZone,
+		"isolate":   lasting(anyRole, func(s *server) func() { return s.cluster.network.Isolate(s.ip) }),
+		"reset":     lasting(anyRole, func(s *server) func() { s.cluster.network.Reset(s.ip); return func() {} }),
+		"slow-link": lasting(anyRole, func(s *server) func() {
+			return s.cluster.network.Slow(s.ip, s.cluster.between(5*time.Millisecond, 200*time.Millisecond))
+		}),
+		"wrong-clock": lasting(anyRole, func(s *server) func() {
+			by := int64(pick(s.cluster.world, -time.Hour, -3*time.Second, 3*time.Second, time.Hour))
+			s.clockAhead.Add(by)
+			return func() { s.clockAhead.Add(-by) }
+		}),
+		"slow-disk": lasting(withDisk, func(s *server) func() {
+			by := int64(s.cluster.between(20*time.Millisecond, 300*time.Millisecond))
+			s.disk.slowBy.Add(by)
+			return func() { s.disk.slowBy.Add(-by) }
+		}),
+		"hung-disk":    brokenDisk(func(d *disk, broken bool) { d.hangs.Store(broken) }),
+		"failing-disk": brokenDisk(func(d *disk, broken bool) { d.fails.Store(broken) }),
+		"full-disk":    fillDisk,
+	}}
+}
+
+// last waits while a fault lasts. Some faults end before the cluster reacts, and some outlast its short timeouts.
+func (c *cluster) last() {
+	c.sleep(c.between(0, pick(c.world, time.Second, 2*time.Second, 4*time.Second, 4*time.Second, 14*time.Second)))
+}
+
+// lasting returns a fault that may overlap with any other of the same machine.
+func lasting(roles []identity.Role, begin func(*server) (end func())) act {
+	return func(c *cluster, begun func()) {
+		s := pick(c.world, c.of(roles...)...)
+		begun()
+		c.say("  of %s", s)
+		defer s.trouble()()
+		defer begin(s)()
+		c.last()
+		c.say("  a fault of %s ends", s)
+	}
+}
+
+// controlling returns a fault that needs a member's process or disk for itself.
+func controlling(roles []identity.Role, strike func(*server)) act {
+	return func(c *cluster, begun func()) {
+		s, release := c.take(roles...)
+		if s == nil {
+			return
+		}
+		defer release()
+		begun()
+		c.say("  of %s", s)
+		strike(s)
+		c.say("  a fault of %s ends", s)
+	}
+}
+
+func ending(end func(*server) (beforeStart func())) act {
+	return controlling(anyRole, func(s *server) {
+		beforeStart := end(s)
+		s.cluster.last()
+		beforeStart()
+		s.restart()
+	})
+}
+
+// restart starts the member, unless the operator has retired its machine.
+func (s *server) restart() {
+	if s.cluster.server(s.id) == s {
+		s.start()
+	}
+}
+
+func pauseProcess(c *cluster, begun func()) {
+	controlling(anyRole, func(s *server) {
+		if s.run != nil {
+			defer s.run.pause()()
+		}
+		c.last()
+	})(c, begun)
+}
+
+func brokenDisk(set func(d *disk, broken bool)) act {
+	return controlling(withDisk, func(s *server) {
+		s.mayEnd++
+		set(&s.disk, true)
+		s.cluster.last()
+		set(&s.disk, false)
+		s.cluster.beside(func() { // a node gives its disk some seconds before it ends
+			defer s.trouble()()
+			s.cluster.sleep(12 * time.Second)
+			s.mayEnd--
+		})
+	})
+}
+
+// fillDisk leaves free space on either side of the limits in docs/troubleshooting.md.
+func fillDisk(c *cluster, begun func()) {
+	controlling([]identity.Role{identity.Node}, func(s *server) {
+		s.disk.taken.Store(diskBytes - bytesIn(s.files) - pick[int64](c.world, 300, 200, 100, 40)<<20)
+		c.last()
+		s.disk.taken.Store(0)
+	})(c, begun)
+}
+
+func cutLink(c *cluster, begun func()) {
+	from, to := pick(c.world, c.of(anyRole...)...), pick(c.world, c.of(anyRole...)...)
+	if from == to {
+		return
+	}
+	begun()
+	defer from.trouble()()
+	defer to.trouble()()
+	defer c.network.Cut(from.ip, to.ip)()
+	both := c.chance(50)
+	if both {
+		defer c.network.Cut(to.ip, from.ip)()
+	}
+	c.say("  from %s to %s; both directions: %t", from, to, both)
+	c.last()
+	c.say("  the cut from %s to %s ends", from, to)
+}
+
+// cutZone splits the network in two. Without zones, each machine is on a random side.
+func cutZone(c *cluster, begun func()) {
+	begun()
+	zone, inside := pick(c.world, c.servers...).zone, map[*server]bool{}
+	for _, s := range c.servers {
+		inside[s] = s.zone == zone && (zone != "" || c.chance(35))
+		defer s.trouble()() //nolint:gocritic // until the fault ends
+	}
+	var names []*server
+	for _, s := range c.servers {
+		for _, other := range c.servers {
+			if inside[s] != inside[other] {
+				defer c.network.Cut(s.ip, other.ip)() //nolint:gocritic // until the fault ends
+			}
+		}
+		if inside[s] {
+			names = append(names, s)
+		}
+	}
+	c.say("  around %v", names)
+	c.last()
+	c.say("  the cut around %v ends", names)
+}
+
+// mayLoseData reports whether one disk may lose data now. Each acknowledged write is then on another disk too.
+func (c *cluster) mayLoseData() bool { return !c.fragile && c.shape.MinInSync >= 2 }
+
+// flipBitOfNode prefers a node that drains: its damaged copies may be stray ones, which get no more entries.
+func flipBitOfNode(c *cluster, begun func()) {
+	s := pick(c.world, c.of(identity.Node)...)
+	if drains := pick(c.world, c.draining()...); drains != nil {
+		s = drains
+	}
+	if c.mayLoseData() {
+		c.damage(s, pick(c.world, ".sst", ".sst", ".log", ".val"), begun)
+	}
+}
+
+func (c *cluster) damage(s *server, ending string, begun func()) {
+	if name := flipBit(s.files, ending, c.random); name != "" {
+		begun()
+		c.say("  in %s of %s", name, s)
+		c.fragile, c.damaged = true, true
+		c.history.noteLoss(s.String(), allPartitions)
+		c.afterHealing = append(c.afterHealing, s.trouble())
+	}
+}
+
+// startTwin runs a second process as a node or a gateway, with an empty directory, as after a mistake with settings. Half of the time,
+// the member has just returned from a cut. If other faults silence the node, its twin takes over, and its own directory is outdated.
+func startTwin(c *cluster, begun func()) {
+	roles := []identity.Role{identity.Gateway}
+	if c.mayLoseData() {
+		roles = append(roles, identity.Node)
+	}
+	controlling(roles, func(s *server) {
+		if s.arrives {
+			return
+		}
+		twin := &server{machine: &machine{ip: c.newAddress()}, cluster: c, id: s.id, role: s.role, zone: s.zone, mayEnd: 1}
+		twin.emptyDisk()
+		if s.role == identity.Node {
+			c.fragile, s.mayEnd = true, s.mayEnd+1
+			c.later = append(c.later, func() { c.afterTwin(s, twin) })
+		}
+		if c.chance(50) {
+			mend := c.network.Isolate(s.ip)
+			c.sleep(c.between(2*time.Second, 5*time.Second))
+			mend()
+			c.sleep(c.between(0, 2*time.Second))
+		}
+		twin.start()
+		c.checkClash(s, twin)
+		twin.kill()
+	})(c, begun)
+}
+
+// afterTwin gives a node an empty disk if its twin has taken over.
+func (c *cluster) afterTwin(s, twin *server) {
+	c.await("the address of "+s.id, func() error {
+		n, err := c.node(s.id)
+		if n != nil && !s.leaves && n.Address == twin.address(grpcPort) {
+			s.kill()
+			c.refill(s)
+		}
+		return err
+	})
+	s.mayEnd--
+}

@@ -1,0 +1,91 @@
+//go:build sim
+
+package sim
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/bench/faults"
+)
+
+const (
+	installed     = "snapshot taken in" // the log line of a new copy
+	allPartitions = ""
+	// oldestPosition is how far a watcher of the load may be behind: a position comes every 15 s, and a fault lasts about as long.
+	oldestPosition = 45 * time.Second
+)
+
+// history knows when docs/watch.md allows the reset of a watch: after a restore of the coordinators, and if no in-sync copy of a
+// partition has the missed changes. A new copy starts without them, and a damaged node may drop them.
+type history struct {
+	restored atomic.Bool
+
+	mu   sync.Mutex
+	lost map[string]map[string]time.Time // by partition and node
+}
+
+func (h *history) noteLoss(node, partition string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.lost == nil {
+		h.lost = map[string]map[string]time.Time{}
+	}
+	if h.lost[partition] == nil {
+		h.lost[partition] = map[string]time.Time{}
+	}
+	h.lost[partition][node] = time.Now()
+}
+
+// mayLack reports whether a partition has so many copies without history that they can be its whole in-sync set.
+func (h *history) mayLack(minInSync int) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, nodes := range h.lost {
+		without := map[string]bool{}
+		for _, losses := range []map[string]time.Time{nodes, h.lost[allPartitions]} {
+			for node, at := range losses {
+				if time.Since(at) < oldestPosition {
+					without[node] = true
+				}
+			}
+		}
+		if len(without) >= minInSync {
+			return true
+		}
+	}
+	return h.restored.Load()
+}
+
+// fullStore has all calls that the checked loads know.
+type fullStore interface {
+	faults.Store
+	faults.Watcher
+	faults.OnceTransactor
+}
+
+// resettable excuses the resets that the history explains.
+type resettable struct {
+	fullStore
+	excuse func()
+}
+
+func (s resettable) Watch(ctx context.Context, prefix, since string, take func(faults.Change)) error {
+	return s.fullStore.Watch(ctx, prefix, since, func(change faults.Change) {
+		if change.Event == "reset" {
+			s.excuse()
+		}
+		take(change)
+	})
+}
+
+func (c *cluster) newLoad(s fullStore, config faults.LoadConfig) (load *faults.Load) {
+	load = faults.NewLoad(resettable{s, func() {
+		if c.history.mayLack(int(c.shape.MinInSync)) {
+			load.AllowResets(false) // for the next 30 s: a watch that is interrupted in its present state is reset again
+		}
+	}}, faults.NewClock(), c.random.Uint64(), config)
+	return load
+}

@@ -1,0 +1,84 @@
+//go:build sim
+
+package sim
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+)
+
+const ledgerPrefix = "ledger/"
+
+// ledger has keys that are written once. They give moves and backups their data, and show what a recovery has lost.
+type ledger struct {
+	values     map[string]string
+	valueBytes int
+}
+
+// newLedger writes about 600 KiB. Values from 2 KiB on get files of their own.
+func (c *cluster) newLedger() *ledger {
+	l := &ledger{values: map[string]string{}, valueBytes: pick(c.world, 500, 1500, 6000)}
+	l.add(c, 600<<10/l.valueBytes)
+	return l
+}
+
+type ledgerLine struct {
+	Key   string `json:"key"`
+	Value string `json:"value"`
+}
+
+func (l *ledger) add(c *cluster, count int) {
+	var lines bytes.Buffer
+	for range count {
+		var value strings.Builder
+		for value.Len() < l.valueBytes {
+			fmt.Fprintf(&value, "%x", c.random.Uint64())
+		}
+		line := ledgerLine{fmt.Sprint(ledgerPrefix, len(l.values)), value.String()}
+		l.values[line.Key] = line.Value
+		must(json.NewEncoder(&lines).Encode(line))
+	}
+	c.await("the ledger is written", func() error {
+		_, err := ask(c.world, func(ctx context.Context) (any, error) {
+			failed, err := c.rest.BatchFailures(ctx, lines.Bytes())
+			if len(failed) > 0 {
+				err = fmt.Errorf("%+v", failed[0])
+			}
+			return nil, err
+		})
+		return err
+	})
+}
+
+// missing returns the keys that a listing of the cluster lacks, or has with another value.
+func (l *ledger) missing(c *cluster) ([]string, error) {
+	left := maps.Clone(l.values)
+	return ask(c.world, func(ctx context.Context) ([]string, error) {
+		err := c.rest.Export(ctx, []byte(ledgerPrefix), func(text []byte) error {
+			var line ledgerLine
+			err := json.Unmarshal(text, &line)
+			if left[line.Key] == line.Value {
+				delete(left, line.Key)
+			}
+			return err
+		}, func() bool { return false })
+		if err != nil {
+			return nil, err
+		}
+		return slices.Sorted(maps.Keys(left)), nil
+	})
+}
+
+func (l *ledger) audit(c *cluster) {
+	var missing []string
+	c.await("the ledger is read", func() (err error) {
+		missing, err = l.missing(c)
+		return err
+	})
+	c.check(safety, len(missing) == 0, "the %scluster has lost %d of %d keys: %v", c.prefix, len(missing), len(l.values), missing[:min(len(missing), 3)])
+}

@@ -1,0 +1,151 @@
+//go:build sim
+
+package sim
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"runtime/pprof"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/memberlist"
+
+	"github.com/kringdb/kring/internal/system"
+	"github.com/kringdb/kring/internal/testkit/memnet"
+)
+
+// machine is what outlasts a process.
+type machine struct {
+	ip         netip.Addr
+	clockAhead atomic.Int64 // nanoseconds
+	disk       disk
+}
+
+// process is one run of a program. It implements system.Machine for all goroutines that descend from spawn.
+type process struct {
+	*memnet.Host
+	machine *machine
+	labels  context.Context
+	dead    atomic.Bool                   // it has ended, although goroutines may remain; they reach neither disk nor network
+	resumed atomic.Pointer[chan struct{}] // nil: it is not paused
+	unsaved unsavedWrites
+}
+
+// registry finds the process of a goroutine by its labels.
+type registry struct{ byLabels sync.Map }
+
+func (r *registry) ofCaller() system.Machine {
+	p, ok := r.byLabels.Load(goroutineLabels())
+	if !ok {
+		panic("this goroutine belongs to no process: time.AfterFunc has started it, or it has set labels of its own")
+	}
+	return p.(*process)
+}
+
+func (w *world) newProcess(name string, m *machine) *process {
+	p := &process{Host: w.network.Host(m.ip), machine: m, labels: pprof.WithLabels(context.Background(), pprof.Labels("process", name))}
+	known := make(chan struct{})
+	p.spawn(func() {
+		w.processes.byLabels.Store(goroutineLabels(), p)
+		close(known)
+	})
+	<-known
+	return p
+}
+
+func (p *process) spawn(f func()) {
+	go func() {
+		pprof.SetGoroutineLabels(p.labels)
+		f()
+	}()
+}
+
+// pause stops the process wherever it next uses the network, its disk or the clock of its leases. Its timers keep firing.
+func (p *process) pause() (resume func()) {
+	resumed := make(chan struct{})
+	p.resumed.Store(&resumed)
+	p.Pause(true)
+	return func() {
+		p.resumed.Store(nil)
+		p.Pause(false)
+		close(resumed)
+	}
+}
+
+func (p *process) awaitResume() {
+	if resumed := p.resumed.Load(); resumed != nil {
+		<-*resumed
+	}
+}
+
+func (p *process) ClockAhead() time.Duration { return time.Duration(p.machine.clockAhead.Load()) }
+
+// gossipSockets implements memberlist.Transport.
+type gossipSockets struct {
+	process  *process
+	listener net.Listener
+	socket   *memnet.Socket
+	packets  chan *memberlist.Packet
+	streams  chan net.Conn
+	closed   chan struct{}
+}
+
+func (p *process) Gossip(address string) (memberlist.Transport, error) {
+	g := &gossipSockets{process: p, packets: make(chan *memberlist.Packet, 1024), streams: make(chan net.Conn), closed: make(chan struct{})}
+	var err error
+	if g.listener, err = p.Listen(address); err != nil {
+		return nil, err
+	}
+	g.socket, err = p.Bind(address, func(from netip.AddrPort, data []byte) {
+		select {
+		case g.packets <- &memberlist.Packet{Buf: data, From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}:
+		default:
+		}
+	})
+	go g.accept()
+	return g, err
+}
+
+func (g *gossipSockets) accept() {
+	for {
+		conn, err := g.listener.Accept()
+		if err != nil {
+			return
+		}
+		select {
+		case g.streams <- conn:
+		case <-g.closed:
+			conn.Close()
+		}
+	}
+}
+
+func (g *gossipSockets) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
+	return net.ParseIP(ip).To4(), port, nil
+}
+
+func (g *gossipSockets) WriteTo(data []byte, address string) (time.Time, error) {
+	to, err := netip.ParseAddrPort(address)
+	if err == nil {
+		g.socket.Send(to, data)
+	}
+	return time.Now(), err
+}
+
+func (g *gossipSockets) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return g.process.Dial(ctx, address)
+}
+
+func (g *gossipSockets) PacketCh() <-chan *memberlist.Packet { return g.packets }
+func (g *gossipSockets) StreamCh() <-chan net.Conn           { return g.streams }
+
+func (g *gossipSockets) Shutdown() error {
+	close(g.closed)
+	g.socket.Close()
+	return g.listener.Close()
+}
