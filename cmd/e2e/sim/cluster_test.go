@@ -79,6 +79,7 @@ func (w *world) newCluster(prefix string, s shape) *cluster {
 			c.add(role)
 		}
 	}
+	w.clusters = append(w.clusters, c)
 	c.updateJoin()
 	for _, s := range c.servers {
 		s.start()

@@ -206,7 +206,8 @@ func startTwin(c *cluster, begun func()) {
 		twin := &server{machine: &machine{ip: c.newAddress()}, cluster: c, id: s.id, role: s.role, zone: s.zone, mayEnd: 1}
 		twin.emptyDisk()
 		if s.role == identity.Node {
-			c.fragile, s.mayEnd = true, s.mayEnd+1
+			c.fragile, s.mayEnd, s.arrives = true, s.mayEnd+1, true // if the node were removed, its twin would join
+			defer func() { s.arrives = false }()
 			c.later = append(c.later, func() { c.afterTwin(s, twin) })
 		}
 		if c.chance(50) {

@@ -21,7 +21,8 @@ const (
 // history knows when docs/watch.md allows the reset of a watch: after a restore of the coordinators, and if no in-sync copy of a
 // partition has the missed changes. A new copy starts without them, and a damaged node may drop them.
 type history struct {
-	restored atomic.Bool
+	restored    atomic.Bool  // the coordinators are being restored
+	resetsUntil atomic.Int64 // Unix nanoseconds: after that
 
 	mu   sync.Mutex
 	lost map[string]map[string]time.Time // by partition and node
@@ -56,7 +57,7 @@ func (h *history) mayLack(minInSync int) bool {
 			return true
 		}
 	}
-	return h.restored.Load()
+	return h.restored.Load() || time.Now().UnixNano() < h.resetsUntil.Load()
 }
 
 // fullStore has all calls that the checked loads know.

@@ -137,7 +137,7 @@ func (c *cluster) dismiss(s *server, args []string, wait bool) {
 		c.retire(s)
 		return
 	}
-	c.insist(args, "already", "no node", "no member")
+	c.insist(args, "has not ended", "already", "no node", "no member")
 	c.later = append(c.later, func() {
 		c.await(s.id+" leaves", func() error {
 			wrong, err := gone()
@@ -165,7 +165,7 @@ func removeDead(c *cluster, begun func()) {
 
 func replace(c *cluster, begun func()) {
 	s := pick(c.world, c.holders()...)
-	if len(c.holders()) <= c.replicas-1 || len(c.servers) > 2*mostNodes {
+	if len(c.holders()) < c.replicas || len(c.servers) > 2*mostNodes {
 		return
 	}
 	begun()

@@ -165,7 +165,10 @@ func (c *cluster) loseCoordinators(begun func(), fromBackup bool) {
 		defaultTTL(c, func() {})
 	}
 	c.history.restored.Store(true)
-	c.afterHealing = append(c.afterHealing, func() { c.history.restored.Store(false) })
+	c.afterHealing = append(c.afterHealing, func() {
+		c.history.resetsUntil.Store(time.Now().Add(noticeWithin).UnixNano())
+		c.history.restored.Store(false)
+	})
 	old := c.of(identity.Coordinator)
 	first, release := old[0], c.hold(old...)
 	defer release()

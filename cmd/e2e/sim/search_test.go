@@ -31,6 +31,7 @@ var (
 	reports   = flag.String("reports", "../../../reports", "the directory that gets the timeline and the logs of each failure")
 	only      = flag.String("only", "", "the faults, operations and recoveries that may occur, separated by commas; empty: all")
 	known     = flag.String("known", "", "a regular expression for violations after which a run continues; they still fail it")
+	stop      = flag.Bool("stop", false, "begin no further seed after a failure")
 	keep      = flag.Bool("keep", false, "also keep the timeline and the logs of runs that pass")
 	profile   = flag.String("profile", "", "the file for a CPU profile of the run")
 	childDir  = flag.String("child", "", "set for the process of one run: its directory")
@@ -88,6 +89,9 @@ func TestCluster(t *testing.T) {
 	total := outcome{Counts: map[string]int{}}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount && (*childDir == "" || seed == *firstSeed); seed++ {
 		runs.Go(func() error {
+			if t.Failed() && *stop {
+				return nil
+			}
 			o, err := simulate(t, seed, (*world).explore)
 			mu.Lock()
 			defer mu.Unlock()

@@ -143,6 +143,10 @@ func (o *observer) look() {
 		return
 	}
 	o.checkOperations(v)
+	// A restarted primary waits so long for its only other in-sync copy, which may have newer writes.
+	if slices.ContainsFunc(v.cluster.Waits, func(w api.Wait) bool { return strings.Contains(w.Remedy, "after 5 minutes") }) {
+		o.announcedWait = 5 * time.Minute
+	}
 	// The leader measures silence from the start of its term, and needs the other coordinators for a decision.
 	within := noticeWithin + time.Since(asked)
 	calm := slices.DeleteFunc(o.of(identity.Coordinator), func(s *server) bool { return !s.calmFor(within) })

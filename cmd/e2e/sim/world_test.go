@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,19 +26,21 @@ import (
 // The goroutines of the scenario take turns: each holds mu, except while it waits in outside. So they read and change the model
 // without further locks. Members never take mu.
 type world struct {
-	mu        sync.Mutex
-	random    *rand.Rand
-	dir       string // for real files
-	began     time.Time
-	network   *memnet.Network
-	addresses int // that machines have taken
-	processes registry
-	desk      *process // the operator's machine, which no fault hits
-	logs      *logs
-	timeline  *os.File
-	outcome   outcome
-	fail      func()    // ends the run soon
-	security  *security // nil: the clusters have no identities
+	mu            sync.Mutex
+	random        *rand.Rand
+	dir           string // for real files
+	began         time.Time
+	network       *memnet.Network
+	addresses     int // that machines have taken
+	processes     registry
+	desk          *process // the operator's machine, which no fault hits
+	logs          *logs
+	timeline      *os.File
+	outcome       outcome
+	fail          func()        // ends the run soon
+	announcedWait time.Duration // that kring status has named, beyond patience
+	clusters      []*cluster
+	security      *security // nil: the clusters have no identities
 }
 
 // runWorld runs a scenario until it ends, or until shortly after the first violation. It returns the exit code.
@@ -64,12 +67,25 @@ func runWorld(seed uint64, dir string, scenario func(*world)) int {
 	select {
 	case <-ended:
 	case <-failed.Done():
-		<-time.After(2 * time.Second) // the logs show what follows
+		w.mu.Lock()
+		w.describeClusters()
+		w.mu.Unlock()
 	}
 	w.mu.Lock()
 	w.outcome.Simulated = time.Since(w.began)
 	must(errors.Join(w.logs.flush(), os.WriteFile(filepath.Join(dir, outcomeFile), need(json.Marshal(w.outcome)), 0o600)))
 	return 0
+}
+
+// describeClusters leaves what an operator would look at after a violation.
+func (w *world) describeClusters() {
+	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	defer cancel()
+	for _, c := range w.clusters {
+		for _, line := range []string{"status", "members", "operations", "rebalance", "ring -o json"} {
+			w.say("at the end, %skring %s:\n%s", c.prefix, line, w.command(ctx, w.desk, c.flags(), strings.Fields(line)...).output)
+		}
+	}
 }
 
 // must ends the run if the simulation itself cannot work.
@@ -156,11 +172,11 @@ const patience = 3 * time.Minute
 func (w *world) await(goal string, missing func() error) {
 	began := time.Now()
 	err := missing()
-	for pause := 200 * time.Millisecond; err != nil && time.Since(began) < patience; pause = min(pause*3/2, 2*time.Second) {
+	for pause := 200 * time.Millisecond; err != nil && time.Since(began) < patience+w.announcedWait; pause = min(pause*3/2, 2*time.Second) {
 		w.sleep(pause)
 		err = missing()
 	}
-	if !w.check(progress, err == nil, "%s: not after %v: %v", goal, patience, err) {
+	if !w.check(progress, err == nil, "%s: not after %v: %v", goal, time.Since(began), err) {
 		w.fail()
 		w.sleep(time.Hour)
 	}
