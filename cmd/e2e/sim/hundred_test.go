@@ -52,7 +52,7 @@ func (w *world) growAndLoseZone() {
 	})
 	kept := c.newLedger()
 	c.observe()
-	step("idle", func() { w.sleep(2 * time.Second) })
+	step("the time after that", func() { w.sleep(2 * time.Second) })
 	step(fmt.Sprint(*largeNodes/10, " nodes join"), func() {
 		for range *largeNodes / 10 {
 			c.admit(c.add(identity.Node))
