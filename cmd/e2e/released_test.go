@@ -7,33 +7,87 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/ring"
 )
 
-// Every build works with the members, data and interfaces of all releases. The tests use the first and the newest one.
-// KRING_E2E_RELEASE names another release in place of the first.
-var firstRelease = cmp.Or(os.Getenv("KRING_E2E_RELEASE"), "3509a74436a8a15430d1de5133261cfeeb50c27d")
+// release is a line of .ci/releases.txt.
+type release struct {
+	name   string
+	level  uint32 // the highest that it supports
+	commit string
+}
 
-const newestRelease = "dff0563d2975a975597ac7d837c7d5cb2a3c9d07"
+// releases returns all releases, oldest first. Every build works with their members, data and interfaces.
+func releases(t *testing.T) (all []release) {
+	t.Helper()
+	text, err := os.ReadFile("../../.ci/releases.txt")
+	require.NoError(t, err)
+	for line := range strings.Lines(string(text)) {
+		if !strings.HasPrefix(line, "#") {
+			var r release
+			_, err := fmt.Sscan(line, &r.name, &r.level, &r.commit)
+			require.NoError(t, err, line)
+			all = append(all, r)
+		}
+	}
+	return all
+}
 
-// releasedBinary returns kring as of a commit, built from the repository's history. Its source is beside it, in "source".
-func releasedBinary(t *testing.T, commit string) string {
+func firstRelease(t *testing.T) release { return releases(t)[0] }
+
+// newestRelease returns the newest release, unless KRING_E2E_RELEASE names another one.
+func newestRelease(t *testing.T) release {
+	t.Helper()
+	all := releases(t)
+	return releaseNamed(t, cmp.Or(os.Getenv("KRING_E2E_RELEASE"), all[len(all)-1].name))
+}
+
+func releaseNamed(t *testing.T, name string) release {
+	t.Helper()
+	all := releases(t)
+	i := slices.IndexFunc(all, func(r release) bool { return r.name == name })
+	require.GreaterOrEqual(t, i, 0, "%s is no release: see .ci/releases.txt", name)
+	return all[i]
+}
+
+func TestChangelogHasTheReleases(t *testing.T) {
+	text, err := os.ReadFile("../../CHANGELOG.md")
+	require.NoError(t, err)
+	var headings, names []string
+	for _, found := range regexp.MustCompile(`(?m)^## (\S+)`).FindAllStringSubmatch(string(text), -1) {
+		headings = append(headings, found[1])
+	}
+	newer := uint32(ring.NewestLevel)
+	for _, r := range slices.Backward(releases(t)) {
+		require.True(t, len(r.commit) == 40 && strings.HasPrefix(r.commit, r.name), "the commit of %s", r.name)
+		require.LessOrEqual(t, r.level, newer, "the level of %s", r.name)
+		names, newer = append(names, r.name), r.level
+	}
+	require.Equal(t, append([]string{"Unreleased"}, names...), headings)
+}
+
+// releasedBinary returns the binary of a release, built from the repository's history. Its source is beside it, in "source".
+func releasedBinary(t *testing.T, r release) string {
 	t.Helper()
 	root, err := exec.Command("git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
 		t.Skip("this is no clone, so no release can be built")
 	}
 	repository := string(root[:len(root)-1])
-	hash, err := exec.Command("git", "-C", repository, "rev-parse", "--verify", commit+"^{commit}").Output()
+	hash, err := exec.Command("git", "-C", repository, "rev-parse", "--verify", r.commit+"^{commit}").Output()
 	if err != nil {
 		t.Skip("this clone lacks the release's commit: git fetch --unshallow")
 	}
-	commit = strings.TrimSpace(string(hash))
+	commit := strings.TrimSpace(string(hash))
 	build, _ := released.LoadOrStore(commit, sync.OnceValues(func() (string, error) { return buildReleased(repository, commit) }))
 	path, err := build.(func() (string, error))()
 	require.NoError(t, err)

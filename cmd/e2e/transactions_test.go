@@ -197,7 +197,7 @@ func pauseAtALock(t *testing.T, f *fixture, control *chaos.Cluster, home, partic
 // buildReleasedClient builds testdata/released-client in the source tree of firstRelease.
 func buildReleasedClient(t *testing.T) string {
 	t.Helper()
-	source := filepath.Join(filepath.Dir(releasedBinary(t, firstRelease)), "source")
+	source := filepath.Join(filepath.Dir(releasedBinary(t, firstRelease(t))), "source")
 	main, err := filepath.Abs("testdata/released-client/main.go")
 	require.NoError(t, err)
 	program := filepath.Join(t.TempDir(), "released-client")

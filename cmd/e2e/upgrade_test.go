@@ -30,9 +30,9 @@ type upgradable struct {
 	zonedGateways bool
 }
 
-func startReleased(t *testing.T, commit string) *upgradable {
+func startReleased(t *testing.T, from release) *upgradable {
 	t.Helper()
-	released := releasedBinary(t, commit)
+	released := releasedBinary(t, from)
 	kring, err := binary()
 	require.NoError(t, err)
 	dir := t.TempDir()
@@ -83,15 +83,15 @@ func (u *upgradable) underLoad(t *testing.T, gateway int, old bool, ids ...strin
 	})
 }
 
-func TestUpgradeFromTheFirstRelease(t *testing.T) { testUpgrade(t, firstRelease) }
+func TestUpgradeFromTheFirstRelease(t *testing.T) { testUpgrade(t, firstRelease(t)) }
 
-func TestUpgradeFromTheNewestRelease(t *testing.T) { testUpgrade(t, newestRelease) }
+func TestUpgradeFromTheNewestRelease(t *testing.T) { testUpgrade(t, newestRelease(t)) }
 
 // TestMovesBetweenReleases lets an old and a new node join under load. Each must get copies from both releases.
 func TestMovesBetweenReleases(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	released, dir := releasedBinary(t, newestRelease), t.TempDir()
+	released, dir := releasedBinary(t, newestRelease(t)), t.TempDir()
 	kring, err := binary()
 	require.NoError(t, err)
 	layout, err := local.NewTopology(local.Request{Coordinators: 1, Nodes: 5, Gateways: 1, Partitions: 64, Dir: dir})
@@ -124,17 +124,24 @@ func TestMovesBetweenReleases(t *testing.T) {
 
 // testUpgrade upgrades a cluster of a release under load, one member at a time. No request may fail. Members can return
 // to that release until the cluster level is raised.
-func testUpgrade(t *testing.T, commit string) {
+func testUpgrade(t *testing.T, from release) {
 	skipIfShort(t)
 	t.Parallel()
-	u := startReleased(t, commit)
+	u := startReleased(t, from)
 	var before api.Cluster
 	require.NoError(t, u.rest[0].JSON(t.Context(), api.ClusterPath, nil, &before))
-	hasNearReads := before.Level != nil && before.Level.Level >= ring.NearLevel
+	if from.level > 0 { // the first release reports no level
+		require.Equal(t, from.level, before.Level.Level, "the level in .ci/releases.txt")
+	}
+	hasNearReads, lower := from.level >= ring.NearLevel, from.level < ring.NewestLevel
 	u.zoneGateways(!hasNearReads)
 	u.underLoad(t, 0, false, "c1", "n1", "c2", "n2", "g2")
 	_, err := u.rest[1].RaiseLevel(t.Context(), ring.NewestLevel)
-	require.Regexp(t, "older release|is not known", err, "c3 and n3 are")
+	if lower {
+		require.Regexp(t, "older release|is not known", err, "c3 and n3 are")
+	} else {
+		require.NoError(t, err, "the cluster has that level")
+	}
 	u.underLoad(t, 0, true, "n1", "c1") // back to the release
 	u.underLoad(t, 0, false, "c3", "n3", "c1", "n1")
 	u.underLoad(t, 1, false, "g1")
@@ -175,6 +182,9 @@ func testUpgrade(t *testing.T, commit string) {
 		require.NoError(t, err)
 		require.Equal(t, key, value)
 	})
+	if !lower { // no level has shut the release out
+		return
+	}
 	for _, id := range []string{"n1", "c1"} {
 		u.refuses(t, id)
 		u.old[id] = false
