@@ -42,9 +42,10 @@ type BatchLine struct {
 	IfAbsent  bool    `json:"if_absent,omitempty"`
 
 	// Fields of a listing. For delete, incr, touch and check, Version is the default of IfVersion. Put and get ignore it.
+	// A delete with Version also succeeds if the key is gone.
 	Version uint64 `json:"version,omitempty"`
 	Bytes   uint64 `json:"bytes,omitempty"`
-	// The last line of a listing with summary=true is skipped. Any other line with these fields is refused.
+	// The last line of a listing with summary=true is skipped. An operation on a key refuses Complete.
 	Complete bool   `json:"complete,omitempty"`
 	Keys     uint64 `json:"keys,omitempty"`
 }

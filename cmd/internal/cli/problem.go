@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/jsontext"
 )
 
 // problemView is an error in JSON. If a gateway answered, the fields from code to outcome are those of its error.
@@ -43,7 +43,7 @@ func printProblem(w io.Writer, err error, warnings []string) {
 	if errors.As(err, &p) {
 		v.Code, v.Status, v.Retryable, v.Outcome, v.Keys = p.Code, p.Status, &p.Retryable, p.Outcome, p.Keys
 	}
-	text, err := json.Marshal(v)
+	text, err := jsontext.Marshal(v)
 	if err != nil { // texts, numbers and booleans always encode
 		panic(err)
 	}

@@ -3,7 +3,6 @@ package view
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"log/slog"
 	"slices"
 	"sync"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/jsontext"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -201,7 +201,7 @@ func (s *ClusterFeed) ask(ctx context.Context) [len(PartNames)][]byte {
 	asking.Wait()
 	var out [len(PartNames)][]byte
 	for i, part := range parts {
-		data, err := json.Marshal(part)
+		data, err := jsontext.Marshal(part)
 		if err != nil {
 			s.Log.Error("a part of the cluster's state cannot be sent", "part", PartNames[i], "error", err)
 			data = []byte("null")

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
@@ -47,7 +46,7 @@ func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.
 	if err != nil {
 		return err
 	}
-	lines, ops, err := srv.parseTransaction(srv.core.Caller(exchange.TokenOf(r)), body)
+	lines, ops, listed, err := srv.parseTransaction(r, body)
 	if err != nil {
 		return err
 	}
@@ -60,12 +59,12 @@ func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.
 	}
 	var options []client.Option
 	if id := r.Header.Get("Idempotency-Key"); id != "" {
-		options = append(options, client.Once(id))
+		options = append(options, client.IdempotencyKey(id, hashOfListed(ops, listed)))
 	}
 	x.Waits = time.Now()
 	var results []client.OpResult
 	err = x.Fetch(timeout, admission.Cost(len(ops), len(body)), ops[0].Kind == client.OpGet, func(ctx context.Context) (size int, err error) {
-		results, err = srv.transact(ctx, ops, options)
+		results, err = srv.transactListed(ctx, ops, listed, options)
 		for i := range results {
 			if ops[i].Kind == client.OpGet { // a write has been applied, so its answer never waits
 				size += len(ops[i].Key) + len(results[i].Value.Value)
@@ -101,9 +100,10 @@ func (srv *Server) transact(ctx context.Context, ops []client.Op, options []clie
 	return srv.keys.Atomic(ctx, ops, options...)
 }
 
-// parseTransaction returns the operations of a transaction and the number of each one's line. The sender must be allowed
-// to run all of them.
-func (srv *Server) parseTransaction(caller *core.Caller, body []byte) (lines []uint64, ops []client.Op, err error) {
+// parseTransaction returns the operations of a transaction, the number of each one's line, and the places of the deletes of listed
+// keys. The sender must be allowed to run all of them.
+func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint64, ops []client.Op, listed []int, err error) {
+	caller := srv.core.Caller(exchange.TokenOf(r))
 	reader := newLineReader(bytes.NewReader(body), len(body))
 	for size := 0; ; {
 		text, err := reader.next()
@@ -111,9 +111,9 @@ func (srv *Server) parseTransaction(caller *core.Caller, body []byte) (lines []u
 			break
 		}
 		if err != nil {
-			return nil, nil, err
+			return nil, nil, nil, err
 		}
-		op, err := parseLine(text, srv.core.Limits.MaxValueBytes)
+		op, err := parseLine(text, r, srv.core.Limits.MaxValueBytes)
 		if err == nil && op == nil {
 			continue
 		}
@@ -122,22 +122,25 @@ func (srv *Server) parseTransaction(caller *core.Caller, body []byte) (lines []u
 		}
 		if err != nil {
 			e := kverr.As(err)
-			return nil, nil, kverr.Newf(e.Code, "line %d: %s; nothing was changed", reader.number, e.Message)
+			return nil, nil, nil, kverr.Newf(e.Code, "line %d: %s; nothing was changed", reader.number, e.Message)
 		}
 		if len(ops) == client.MaxAtomicOps {
-			return nil, nil, errManyLines
+			return nil, nil, nil, errManyLines
 		}
 		size += len(op.key) + len(op.value)
 		if size > client.MaxAtomicBytes { // the client also counts the attributes
-			return nil, nil, errManyBytes
+			return nil, nil, nil, errManyBytes
+		}
+		if op.mayBeGone {
+			listed = append(listed, len(ops))
 		}
 		lines = append(lines, reader.number)
 		ops = append(ops, client.Op{Kind: op.kind, Key: op.key, Value: op.value, Delta: op.delta, Options: op.options})
 	}
 	if len(ops) == 0 {
-		return nil, nil, kverr.Newf(kverr.BadRequest, "the body is empty: send one JSON object on each line, such as %s", exampleLine)
+		return nil, nil, nil, kverr.Newf(kverr.BadRequest, "the body is empty: send one JSON object on each line, such as %s", exampleLine)
 	}
-	return lines, ops, nil
+	return lines, ops, listed, nil
 }
 
 // explainAtomic adds the current versions to the error of a transaction whose conditions do not hold. Only one partition

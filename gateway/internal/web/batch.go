@@ -3,7 +3,6 @@ package web
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -18,6 +17,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
+	"github.com/kringdb/kring/internal/jsontext"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -80,9 +80,6 @@ type batchAnswer struct {
 func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
 	q, err := exchange.ParseQuery(r.URL.RawQuery, "atomic", "quiet", "summary", "timeout")
 	if err != nil {
-		return err
-	}
-	if err := refuseIgnored(r.Header, headersOfKey|headersOfValue); err != nil {
 		return err
 	}
 	atomic, atomicErr := q.Bool("atomic")
@@ -194,7 +191,7 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 			return
 		}
 		number := b.lines.number
-		op, err := parseLine(text, b.server.core.Limits.MaxValueBytes)
+		op, err := parseLine(text, b.exchange.Request, b.server.core.Limits.MaxValueBytes)
 		if err == nil && op == nil {
 			continue
 		}
@@ -267,6 +264,9 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 		result = v.Result
 	case client.OpDelete:
 		result, err = kv.Delete(ctx, op.key, op.options...)
+		if op.mayBeGone && kverr.CodeOf(err) == kverr.PreconditionFailed && kverr.As(err).Version == 0 {
+			result, err = client.Result{}, nil
+		}
 	case client.OpIncr:
 		var sum int64
 		sum, result, err = kv.Incr(ctx, op.key, op.delta, op.options...)
@@ -309,7 +309,7 @@ func failedLine(number uint64, e *kverr.Error, read bool) batchAnswer {
 }
 
 func encodeLine(v any) []byte {
-	line, err := json.Marshal(v)
+	line, err := jsontext.Marshal(v)
 	if err != nil { // strings, numbers and booleans always encode
 		panic(err)
 	}

@@ -1,7 +1,8 @@
 package web
 
 import (
-	"reflect"
+	"strings"
+	"time"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/proto/kverr"
@@ -23,51 +24,76 @@ const (
 )
 
 // lineFields says which operations take each field of a line: those where it has its effect, and those whose result it could not
-// change. The others refuse it.
-//
-// A line with a version may come from a listing, with an op added. Its attributes and its expiry then only describe that version.
+// change. The others refuse it. An empty field asks for nothing, because typed clients send those for all operations.
 var lineFields = []struct {
 	given     func(*api.BatchLine) bool
 	ops       opSet
-	describes bool // a listing has the field
+	describes bool // in the line of a listing, the field only describes the listed version
 	refusal   string
 }{
 	{func(l *api.BatchLine) bool { return l.Key != "" || l.KeyBase64 != "" }, onKey, false, "delete_prefix takes prefix in place of key"},
 	{func(l *api.BatchLine) bool { return l.Prefix != "" || l.PrefixBase64 != "" }, onPrefix, false, "prefix is for delete_prefix only"},
-	{func(l *api.BatchLine) bool { return given(l.Value) || l.ValueBase64 != nil }, onPut, false, "value is for put only"},
-	{func(l *api.BatchLine) bool { return l.By != nil }, onIncr, false, "by is for incr only"},
-	{func(l *api.BatchLine) bool { return given(l.TTL) }, onPut | onIncr | onTouch, false, "ttl is for put, incr and touch"},
+	{hasValue, onPut | onGet, true, "value is for put only"},
+	{func(l *api.BatchLine) bool { return l.By != nil && *l.By != 0 }, onIncr | onGet, false, "by is for incr only"},
+	{hasTTL, onPut | onIncr | onTouch, false, "ttl is for put, incr and touch"},
 	{
 		func(l *api.BatchLine) bool { return l.IfVersion != nil || l.IfExists || l.IfAbsent },
 		onKey &^ onGet, false, "conditions are for put, delete, incr, touch and check",
 	},
 	{func(l *api.BatchLine) bool { return l.Version != 0 }, onKey, false, "version is for the line of one key"},
-	{func(l *api.BatchLine) bool { return l.Expires != nil && !l.Expires.IsZero() }, onPut | onGet, true, "expires is for put only; incr and touch take ttl"},
 	{
 		func(l *api.BatchLine) bool {
 			return len(l.ContentType)+len(l.ContentEncoding)+len(l.Meta)+len(l.MetaBase64) > 0
 		},
 		(onKey | onPrefix) &^ (onIncr | onTouch), true, "only put stores content_type, content_encoding and meta",
 	},
-	{func(l *api.BatchLine) bool { return l.Complete || l.Keys != 0 }, 0, false, "complete and keys are for the last line of a listing, which has no other field"},
+	{func(l *api.BatchLine) bool { return l.Complete }, 0, false, "complete is for the last line of a listing, which has no key"},
 }
+
+func hasValue(l *api.BatchLine) bool {
+	return given(l.Value) && string(l.Value) != `""` || l.ValueBase64 != nil && *l.ValueBase64 != ""
+}
+
+func hasTTL(l *api.BatchLine) bool {
+	text := ttlText(l)
+	return given(l.TTL) && text != "" && text != "0" && !strings.EqualFold(text, api.NoTTL)
+}
+
+// isListed reports whether a line comes from a listing, with an op added.
+func isListed(l *api.BatchLine) bool { return l.Version != 0 || l.Bytes != 0 }
 
 // checkFields refuses a line if its operation would ignore a field, and so do something else than the line asks for.
 func checkFields(kind client.OpKind, line *api.BatchLine) error {
 	for i := range lineFields {
-		if f := &lineFields[i]; f.ops&(1<<kind) == 0 && f.given(line) && (!f.describes || line.Version == 0) {
+		if f := &lineFields[i]; f.ops&(1<<kind) == 0 && f.given(line) && (!f.describes || !isListed(line)) {
 			return kverr.New(kverr.BadRequest, f.refusal)
 		}
 	}
 	return nil
 }
 
-// endsListing reports whether a line is the summary of a listing, and nothing else.
-func endsListing(line *api.BatchLine) bool {
-	if !line.Complete {
-		return false
+// A client may send both ttl and the expires that it has computed from it. They agree within a hundredth of the TTL, or within
+// leastExpiryGap, which covers the way of the request.
+const leastExpiryGap = 2 * time.Second
+
+// checkExpires refuses a write whose key would get another expiry than expires. setTTL must have run.
+func (op *lineOp) checkExpires(line *api.BatchLine) error {
+	switch {
+	case line.Expires == nil || line.Expires.IsZero() || isListed(line) || (onPut|onIncr|onTouch)&(1<<op.kind) == 0:
+		return nil
+	case op.ttl > 0 && (time.Until(*line.Expires)-op.ttl).Abs() <= max(op.ttl/100, leastExpiryGap):
+		return nil
+	case op.kind != client.OpPut:
+		return kverr.New(kverr.BadRequest, "expires is for put only; incr and touch take ttl")
+	case op.ttl > 0:
+		return kverr.New(kverr.BadRequest, "ttl and expires differ: give one, not both")
 	}
-	rest := *line
-	rest.Complete, rest.Keys = false, 0
-	return reflect.ValueOf(rest).IsZero()
+	return nil
+}
+
+// endsListing reports whether a line is the summary of a listing. A script may have edited it like all other lines. It then has an op
+// without a key, or a key without an op and a value.
+func endsListing(l *api.BatchLine) bool {
+	targetless := l.Key == "" && l.KeyBase64 == "" && l.Prefix == "" && l.PrefixBase64 == ""
+	return l.Complete && (targetless || l.Op == "" && !given(l.Value) && l.ValueBase64 == nil)
 }

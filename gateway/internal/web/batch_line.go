@@ -3,9 +3,11 @@ package web
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
+	"net/http"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -76,9 +78,12 @@ type lineOp struct {
 	key     []byte // or the prefix
 	value   []byte
 	delta   int64
-	ttl     time.Duration // of a touch
+	ttl     time.Duration // 0: none
 	options []client.Option
 	allowed bool // the sender's rights have been checked
+
+	condition client.Condition // also in options
+	mayBeGone bool             // the delete of a listed key also succeeds if the key is absent
 }
 
 var opKinds = map[string]client.OpKind{
@@ -89,9 +94,9 @@ var opKinds = map[string]client.OpKind{
 // lineTerms turns an explanation of a body into one of a line.
 var lineTerms = strings.NewReplacer("the body", "the line", "in line 1, column", "at column")
 
-// parseLine parses one line, and refuses fields that would have no effect. A value has at most maxValue bytes. The
-// operation is nil if the line only ends a listing.
-func parseLine(text []byte, maxValue int64) (*lineOp, error) {
+// parseLine parses one line of r. It refuses a line that would not do what its fields or the headers ask for. A value has at most
+// maxValue bytes. The operation is nil if the line only ends a listing.
+func parseLine(text []byte, r *http.Request, maxValue int64) (*lineOp, error) {
 	if text == nil {
 		return nil, kverr.Newf(kverr.ValueTooLarge, "the line has over %d bytes: a value has at most %d bytes here", longestLine(maxValue), maxValue)
 	}
@@ -125,10 +130,7 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 	if op.key, err = lineTarget(kind, &line); err != nil {
 		return nil, err
 	}
-	if err := op.setValue(&line); err != nil {
-		return nil, err
-	}
-	if err := op.setTTL(&line); err != nil {
+	if err := cmp.Or(op.setValue(&line), op.setTTL(&line), op.checkExpires(&line), op.setAttributes(&line, r.Header)); err != nil {
 		return nil, err
 	}
 	if int64(len(op.value)) > collections.MaxValueOf(line.ContentType, maxValue) {
@@ -137,7 +139,8 @@ func parseLine(text []byte, maxValue int64) (*lineOp, error) {
 	if line.By != nil {
 		op.delta = *line.By
 	}
-	return op, op.setCondition(&line)
+	op.setCondition(&line)
+	return op, op.checkHeaders(r)
 }
 
 // given reports whether a field is there. null stands for a field that is not, as many libraries write it.
@@ -158,31 +161,24 @@ func lineKey(field, plain, encoded string) ([]byte, error) {
 	if encoded == "" {
 		return core.CheckKey([]byte(plain))
 	}
-	if plain != "" {
-		return nil, kverr.Newf(kverr.BadRequest, "give %s or %[1]s_base64, not both", field)
-	}
 	key, err := exchange.DecodeBase64(encoded)
 	if err != nil {
 		return nil, err
 	}
+	if plain != "" && plain != string(key) {
+		return nil, kverr.Newf(kverr.BadRequest, "%s and %[1]s_base64 differ: give one, not both", field)
+	}
 	return core.CheckKey(key)
 }
 
-// setValue sets the value and the attributes of a put.
+// setValue sets the value of a put.
 func (op *lineOp) setValue(line *api.BatchLine) error {
 	switch {
 	case op.kind != client.OpPut:
 		return nil
 	case !given(line.Value) && line.ValueBase64 == nil:
 		return kverr.New(kverr.BadRequest, `the line has no value; an empty one is "value":""`)
-	case line.ValueBase64 != nil && given(line.Value):
-		return kverr.New(kverr.BadRequest, "give value or value_base64, not both")
-	case line.ValueBase64 != nil:
-		value, err := exchange.DecodeBase64(*line.ValueBase64)
-		if err != nil {
-			return kverr.New(kverr.BadRequest, "value_base64 is not base64url (RFC 4648)")
-		}
-		op.value = value
+	case !given(line.Value):
 	case line.Value[0] == '"':
 		var value string
 		if err := json.Unmarshal(line.Value, &value); err != nil {
@@ -192,40 +188,40 @@ func (op *lineOp) setValue(line *api.BatchLine) error {
 	default:
 		op.value = line.Value
 	}
-	return op.setAttributes(line)
+	if line.ValueBase64 == nil {
+		return nil
+	}
+	value, err := exchange.DecodeBase64(*line.ValueBase64)
+	if err != nil {
+		return kverr.New(kverr.BadRequest, "value_base64 is not base64url (RFC 4648)")
+	}
+	if given(line.Value) && !bytes.Equal(value, op.value) {
+		return kverr.New(kverr.BadRequest, "value and value_base64 differ: give one, not both")
+	}
+	op.value = value
+	return nil
 }
 
-func (op *lineOp) setAttributes(line *api.BatchLine) error {
+// setAttributes sets the attributes of a put. setTTL must have run.
+func (op *lineOp) setAttributes(line *api.BatchLine, h http.Header) error {
+	if op.kind != client.OpPut {
+		return nil
+	}
+	meta, err := lineMeta(line)
+	if err != nil {
+		return err
+	}
 	a := client.Attributes{ContentType: line.ContentType, ContentEncoding: line.ContentEncoding}
-	size := len(a.ContentType) + len(a.ContentEncoding)
-	if len(line.Meta)+len(line.MetaBase64) > 0 {
-		a.Metadata = make(map[string]string, len(line.Meta)+len(line.MetaBase64))
+	if a.Metadata, err = withHeaderMeta(h, meta); err != nil {
+		return err
 	}
-	for name, encoded := range line.MetaBase64 {
-		value, err := exchange.DecodeBase64(encoded)
-		if err != nil {
-			return kverr.Newf(kverr.BadRequest, "meta_base64 of %s is not base64url (RFC 4648)", name)
-		}
-		a.Metadata[strings.ToLower(name)] = string(value)
-		size += len(name) + len(value)
-	}
-	for name, value := range line.Meta {
-		a.Metadata[strings.ToLower(name)] = value
-		size += len(name) + len(value)
-	}
-	if len(a.Metadata) < len(line.Meta)+len(line.MetaBase64) {
-		return kverr.New(kverr.BadRequest, "meta and meta_base64 have a name twice, whatever its case: leave one of them")
-	}
+	size := sizeOfAttributes(&a)
 	if size > MaxAttributeBytes {
 		return kverr.Newf(kverr.BadRequest, "content_type, content_encoding and meta have %d bytes together: at most %d are kept",
 			size, MaxAttributeBytes)
 	}
-	switch {
-	case line.Expires == nil || line.Expires.IsZero():
-	case !given(line.TTL) || strings.EqualFold(strings.Trim(string(line.TTL), `"`), api.NoTTL): // none only exempts from a default TTL
+	if line.Expires != nil && op.ttl == 0 { // ttl "none" only exempts from a default TTL
 		a.Expires = *line.Expires
-	case line.Version == 0: // in the line of a listing, ttl replaces the listed expiry
-		return kverr.New(kverr.BadRequest, "give ttl or expires, not both")
 	}
 	if size > 0 || !a.Expires.IsZero() {
 		op.options = append(op.options, client.WithAttributes(a))
@@ -233,13 +229,42 @@ func (op *lineOp) setAttributes(line *api.BatchLine) error {
 	return nil
 }
 
+// lineMeta returns meta and meta_base64 together, with names in lower case.
+func lineMeta(line *api.BatchLine) (map[string]string, error) {
+	if len(line.Meta)+len(line.MetaBase64) == 0 {
+		return nil, nil
+	}
+	meta, differs := make(map[string]string, len(line.Meta)+len(line.MetaBase64)), false
+	add := func(name, value string) {
+		name = strings.ToLower(name)
+		other, twice := meta[name]
+		meta[name], differs = value, differs || twice && other != value
+	}
+	for name, encoded := range line.MetaBase64 {
+		value, err := exchange.DecodeBase64(encoded)
+		if err != nil {
+			return nil, kverr.Newf(kverr.BadRequest, "meta_base64 of %s is not base64url (RFC 4648)", name)
+		}
+		add(name, string(value))
+	}
+	for name, value := range line.Meta {
+		add(name, value)
+	}
+	if differs {
+		return nil, kverr.New(kverr.BadRequest, "meta and meta_base64 have two values for one name, whatever its case: leave one of them")
+	}
+	return meta, nil
+}
+
+func ttlText(line *api.BatchLine) string { return strings.Trim(string(line.TTL), `"`) }
+
 func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
-	text := strings.Trim(string(line.TTL), `"`)
+	text := ttlText(line)
 	switch {
 	case op.kind == client.OpTouch:
 		op.ttl, err = exchange.ParseNewTTL(text)
 		return err
-	case !given(line.TTL):
+	case !given(line.TTL), op.kind != client.OpPut && op.kind != client.OpIncr:
 		return nil
 	case strings.EqualFold(text, api.NoTTL):
 		op.options = append(op.options, client.NoDefaultTTL())
@@ -249,24 +274,26 @@ func (op *lineOp) setTTL(line *api.BatchLine) (err error) {
 	if !ok {
 		return kverr.New(kverr.BadRequest, `ttl must be a duration such as "30s", or seconds such as 30, from 1ms to 100 years`)
 	}
+	op.ttl = ttl
 	op.options = append(op.options, client.TTL(ttl), client.TTLIfNew(ttl)) // for a put, and for an increment
 	return nil
 }
 
-// setCondition sets the condition of a line. version is one too, except where it only says which version a listing has shown.
-func (op *lineOp) setCondition(line *api.BatchLine) error {
+// setCondition sets the condition of a line. version is one too, except where it only says which version a listing has shown. The
+// delete of a listed key must spare a newer version. If the key is gone, the line has reached its aim.
+func (op *lineOp) setCondition(line *api.BatchLine) {
 	if line.Version != 0 && line.IfVersion == nil && op.kind != client.OpPut && op.kind != client.OpGet {
-		line.IfVersion = &line.Version
+		line.IfVersion, op.mayBeGone = &line.Version, op.kind == client.OpDelete && !line.IfExists
 	}
-	c := client.Condition{IfExists: line.IfExists, IfAbsent: line.IfAbsent}
+	op.condition = client.Condition{IfExists: line.IfExists, IfAbsent: line.IfAbsent}
 	switch {
-	case line.IfVersion == nil && !line.IfExists && !line.IfAbsent:
-		return nil
-	case line.IfVersion != nil && *line.IfVersion == 0:
-		c.IfAbsent = true
-	case line.IfVersion != nil:
-		c.IfVersions = []uint64{*line.IfVersion}
+	case line.IfVersion == nil:
+	case *line.IfVersion == 0:
+		op.condition.IfAbsent = true
+	default:
+		op.condition.IfVersions = []uint64{*line.IfVersion}
 	}
-	op.options = append(op.options, client.If(c))
-	return nil
+	if !op.condition.IsZero() {
+		op.options = append(op.options, client.If(op.condition))
+	}
 }

@@ -99,7 +99,7 @@ func TestBadLinesFailAlone(t *testing.T) {
 		`{"key":"a","value_base64":"?"}`:                            "not base64url",
 		`{"key":"a","value":"1","ttl":"soon"}`:                      "ttl must be",
 		`{"key":"a","value":"1","by":2}`:                            "by is for incr",
-		`{"op":"get","key":"a","value":"1"}`:                        "for put only",
+		`{"op":"delete","key":"a","value":"1"}`:                     "for put only",
 		`{"op":"get","key":"a","if_exists":true}`:                   "conditions are for",
 		`{"op":"move","key":"a"}`:                                   "use put, get, delete, incr, touch",
 		`{"key":"` + strings.Repeat("k", 5000) + `","value":"1"}`:   "longer than 4096",

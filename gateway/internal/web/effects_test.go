@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -49,13 +50,13 @@ func TestEachFieldOfALineHasItsEffectOrIsRefused(t *testing.T) {
 	require.Len(t, fieldSamples, reflect.TypeFor[api.BatchLine]().NumField()-1, "a sample for each field but op")
 	h := start(t)
 	for _, test := range []struct{ line, queries, idle string }{
-		{`{"op":"put","value":"5"}`, "?atomic=false ?atomic=true", "version bytes"},
-		{`{"op":"get"}`, "?atomic=false ?atomic=true", attributes + "expires version bytes"},
-		{`{"op":"delete"}`, "?atomic=false ?atomic=true", attributes + "bytes"},
-		{`{"op":"incr"}`, "?atomic=false", "bytes"},
-		{`{"op":"touch","ttl":"1h"}`, "?atomic=false", "bytes"},
-		{`{"op":"check","if_exists":true}`, "?atomic=true", attributes + "bytes if_exists"},
-		{`{"op":"delete_prefix","prefix":"k"}`, "?atomic=false", attributes + "bytes"},
+		{`{"op":"put","value":"5"}`, "?atomic=false ?atomic=true", "version bytes keys"},
+		{`{"op":"get"}`, "?atomic=false ?atomic=true", attributes + "expires version bytes keys value value_base64 by"},
+		{`{"op":"delete"}`, "?atomic=false ?atomic=true", attributes + "expires bytes keys"},
+		{`{"op":"incr"}`, "?atomic=false", "bytes keys"},
+		{`{"op":"touch","ttl":"1h"}`, "?atomic=false", "bytes keys"},
+		{`{"op":"check","if_exists":true}`, "?atomic=true", attributes + "expires bytes keys if_exists"},
+		{`{"op":"delete_prefix","prefix":"k"}`, "?atomic=false", attributes + "expires bytes keys"},
 	} {
 		for query := range strings.FieldsSeq(test.queries) {
 			var idle []string
@@ -85,8 +86,21 @@ func TestEachFieldOfALineHasItsEffectOrIsRefused(t *testing.T) {
 
 func TestFieldsThatContradictEachOther(t *testing.T) {
 	const listed = `"key":"k","version":1,"bytes":1,"content_type":"text/plain","expires":"2099-01-01T00:00:00Z"`
-	h := start(t)
+	h, inAnHour := start(t), `"expires":"`+time.Now().Add(time.Hour).Format(time.RFC3339)+`"`
 	for line, want := range map[string]bool{
+		`{"key":"k","value":"1","ttl":"1h",` + inAnHour + `}`:                 false,
+		`{"op":"incr","key":"k","ttl":"1h",` + inAnHour + `}`:                 false,
+		`{"op":"incr","key":"k","ttl":"2h",` + inAnHour + `}`:                 true,
+		`{"key":"k","value":"1","meta":{"a":"1","A":"1"}}`:                    false,
+		`{"key":"k","key_base64":"aw","value":"7","value_base64":"Nw"}`:       false,
+		`{"op":"delete","complete":true,"keys":2}`:                            false,
+		`{"op":"touch","ttl":"1h","complete":true}`:                           false,
+		`{"key":"renamed/","complete":true,"keys":2}`:                         false,
+		`{"op":"delete","key":"k","complete":true,"keys":2}`:                  true,
+		`{"op":"delete","value":"1",` + listed + `}`:                          false,
+		`{"op":"delete","key":"k","value":"1"}`:                               true,
+		`{"op":"delete","key":"k","value":"","ttl":0,"by":0}`:                 false,
+		`{"op":"touch","ttl":"1h","key":"k","bytes":1,"meta":{"a":"b"}}`:      false,
 		`{"key":"k","value":"1","ttl":"1h","expires":"2099-01-01T00:00:00Z"}`: true,
 		`{"key":"k","value":"1","meta":{"a":"1","A":"2"}}`:                    true,
 		`{"key":"k","value":"1","meta":{"a":"1"},"meta_base64":{"a":"_w"}}`:   true,
@@ -126,16 +140,17 @@ func TestEachParameterAndHeaderHasItsEffectOrIsRefused(t *testing.T) {
 		{"HEAD", "/v1/kv/k?", "", "", values},
 		{"PUT", "/v1/kv/k?", "5", "", "Range ID"}, // the key is not locked
 		{"POST", "/v1/kv/k?", "5", "", "Range ID"},
-		{"POST", "/v1/kv/absent?incr=1&", "", "", types + "If-None-Match"},
-		{"PATCH", "/v1/kv/k?ttl=1h&", "", "", types},
+		{"POST", "/v1/kv/absent?incr=1&", "", "", types + "If-None-Match Kring-Meta-A Content-Range"},
+		{"PATCH", "/v1/kv/k?ttl=1h&", "", "", types + "Kring-Meta-A Content-Range"},
 		{"DELETE", "/v1/kv/k?", "", "", types + "Kring-Meta-A Kring-TTL"},
-		{"LOCK", "/v1/kv/k?", `{"ID":"a"}`, "", types + "Kring-Meta-A Content-Range Idempotency-Key"},
-		{"UNLOCK", "/v1/kv/k?", `{"ID":"a"}`, "", types + "Kring-Meta-A Content-Range Idempotency-Key"},
+		{"LOCK", "/v1/kv/k?", `{"ID":"a"}`, "", types + "If-None-Match Kring-Meta-A Content-Range Idempotency-Key"},
+		{"UNLOCK", "/v1/kv/k?", `{"ID":"a"}`, "", types + "Kring-TTL Kring-Meta-A Content-Range Idempotency-Key"},
 		{"GET", "/v1/kv?", "", "", reads + "summary"},
 		{"GET", "/v1/kv?", "", stream, reads},
-		{"GET", "/v1/kv?count=true&", "", "", reads + "summary reverse values limit"},
+		{"GET", "/v1/kv?count=true&", "", "", reads + "summary reverse values limit count"},
 		{"DELETE", "/v1/kv?prefix=k&", "", "", types + "Kring-Meta-A Kring-TTL Content-Range"},
 		{"GET", "/v1/elements?key=k&", "", "", reads + "limit"}, // the key has no elements
+		{"POST", "/v1/batch?", `{"op":"get","key":"k"}`, "", reads},
 		{"POST", "/v1/batch?", line, "", types},
 		{"POST", "/v1/batch?atomic=true&", line, "", types},
 	} {
@@ -155,5 +170,102 @@ func TestEachParameterAndHeaderHasItsEffectOrIsRefused(t *testing.T) {
 		}
 		maps.DeleteFunc(idle, func(_ string, is bool) bool { return !is })
 		assert.ElementsMatch(t, strings.Fields(test.idle), slices.Collect(maps.Keys(idle)), "%s %s %s", test.method, test.target, test.header)
+	}
+}
+
+func TestAHeaderIsRefusedOnlyIfTheResultWouldDiffer(t *testing.T) {
+	h := start(t)
+	for _, test := range []struct{ method, target, body, passes, refused string }{
+		{"PUT", "/v1/kv/k?ttl=1h", "5", "Kring-TTL: 3600", "Kring-TTL: 60"},
+		{"PUT", "/v1/kv/k?ttl=59.5s", "5", "Kring-TTL: 60", "Kring-TTL: soon"},
+		{"PUT", "/v1/kv/k", "5", "Kring-TTL: 0", "Kring-TTL: 60"},
+		{"PUT", "/v1/kv/k", "12345", "Content-Range: bytes 0-4/5", "Content-Range: bytes 0-4/10"},
+		{"PUT", "/v1/kv/k", "", "Content-Range: bytes */0", "Content-Range: bytes 0-4/5"},
+		{"POST", "/v1/kv/k?incr=1&ttl=60", "", "Kring-TTL: 60", "Kring-TTL: 6"},
+		{"PATCH", "/v1/kv/k?ttl=60", "", "Kring-TTL: 60", "Kring-TTL: 6"},
+		{"DELETE", "/v1/kv/k", "", "Content-Range: bytes 0-0/1", "Content-Range: bytes 0-0/2"},
+		{"LOCK", "/v1/kv/k", `{"ID":"a"}`, "If-None-Match: *", "If-Match: *"},
+		{"POST", "/v1/batch", `{"key":"k","value":"5","ttl":60}`, "Kring-TTL: 60", "Kring-TTL: 6"},
+		{"POST", "/v1/batch", `{"op":"delete","key":"k"}`, "Kring-TTL: 60", "If-Match: *"},
+		{"POST", "/v1/batch", `{"op":"incr","key":"k"}`, "Kring-Meta-A: b", "Kring-TTL: 60"},
+		{"POST", "/v1/batch", `{"key":"new","value":"5","if_absent":true}`, "If-None-Match: *", "If-Match: *"},
+		{"POST", "/v1/batch?atomic=true", `{"key":"k","value":"5","if_version":1}`, `If-Match: "1", "2"`, `If-Match: "2"`},
+		{"POST", "/v1/batch?atomic=true", `{"key":"k","value":"5","if_version":1}`, `If-None-Match: "2"`, `If-None-Match: "1"`},
+	} {
+		without, refused := h.outcome(test.method, test.target, test.body)
+		require.False(t, refused, without)
+		with, _ := h.outcome(test.method, test.target, test.body, test.passes)
+		assert.Equal(t, without, with, "%+v", test)
+		with, refused = h.outcome(test.method, test.target, test.body, test.refused)
+		assert.True(t, refused, "%+v: %s", test, with)
+		assert.Equal(t, "1", string(h.do("GET", "/v1/kv/k", nil).body), "%+v", test)
+	}
+}
+
+func TestRepeatsPassUnlessTheyDiffer(t *testing.T) {
+	h := start(t)
+	for _, test := range []struct {
+		target, header string
+		refused        bool
+	}{
+		{"/v1/kv?prefix=k&prefix=k&prefix_base64=aw", "A: b", false}, {"/v1/kv?prefix=k&prefix=k2", "A: b", true}, {"/v1/kv?prefix=k2&prefix_base64=aw", "A: b", true},
+		{"/v1/kv/k", "Idempotency-Key: a", false}, {"/v1/kv/k", "Idempotency-Key: b", true},
+	} {
+		text, refused := h.outcome(map[bool]string{true: "GET", false: "DELETE"}[test.header == "A: b"], test.target, "", "Idempotency-Key: a", test.header)
+		assert.Equal(t, test.refused, refused, "%+v: %s", test, text)
+	}
+}
+
+func TestThePutsOfABatchStoreTheMetadataOfItsHeaders(t *testing.T) {
+	h := start(t)
+	for _, query := range []string{"", "?atomic=true"} {
+		h.outcome("POST", api.BatchPath+query, `{"key":"k","value":"5","meta":{"own":"line"}}`, "Kring-Meta-Writer: billing", "Kring-Meta-Own: header")
+		stored := h.do("GET", "/v1/kv/k", nil).Header
+		assert.Equal(t, []string{"billing", "line"}, []string{stored.Get("Kring-Meta-Writer"), stored.Get("Kring-Meta-Own")}, query)
+	}
+}
+
+func TestDeletingListedKeysSparesOnlyNewerVersions(t *testing.T) {
+	for _, query := range []string{"?quiet=true", "?quiet=true&atomic=true"} {
+		h, keys := start(t), []string{"a", "b", "c", "d"}
+		cleanUp := func() string {
+			for _, key := range keys {
+				h.twin.put(key, "1", client.Attributes{})
+			}
+			listing := h.do("GET", "/v1/kv?summary=true&values=true", nil, "Accept: "+ndjson)
+			return strings.ReplaceAll(string(listing.body), "{", `{"op":"delete",`)
+		}
+		send := func(lines string) string { return string(h.do("POST", api.BatchPath+query, []byte(lines)).body) }
+		lines := cleanUp()
+		h.do("DELETE", "/v1/kv/b", nil)
+		h.do("DELETE", "/v1/kv/d", nil)
+		for range 2 {
+			require.JSONEq(t, `{"lines":4,"failed":0}`, send(lines), query)
+			require.Empty(t, h.twin.values, query)
+		}
+		require.Contains(t, send(strings.ReplaceAll(lines, `"version"`, `"if_version"`)), "precondition_failed", query)
+		require.Contains(t, send(strings.ReplaceAll(lines, `"version"`, `"if_exists":true,"version"`)), "precondition_failed", query)
+
+		lines = cleanUp()
+		h.do("DELETE", "/v1/kv/a", nil)
+		h.twin.put("c", "newer", client.Attributes{})
+		require.Contains(t, send(lines), "precondition_failed", query)
+		require.Equal(t, "newer", string(h.do("GET", "/v1/kv/c", nil).body), query)
+	}
+}
+
+func TestEachKeyTakesOneLineForEveryReader(t *testing.T) {
+	const ends = "\u0085\u2028\u2029"
+	h := start(t)
+	h.twin.put("k"+ends, "…"+ends, client.Attributes{Metadata: map[string]string{"a": ends}})
+	get := []byte(`{"op":"get","key":"k` + ends + `"}`)
+	for _, a := range []*answer{
+		h.do("GET", "/v1/kv?values=true", nil, "Accept: "+ndjson), h.do("POST", api.BatchPath, get), h.do("POST", api.BatchPath+"?atomic=true", get),
+	} {
+		var k api.Key
+		require.NoError(t, json.Unmarshal(a.body, &k))
+		assert.Equal(t, "…"+ends, *k.Value)
+		assert.False(t, bytes.ContainsAny(a.body, ends), "%s", a.body)
+		assert.Contains(t, string(a.body), "…", "other characters stay as they are")
 	}
 }

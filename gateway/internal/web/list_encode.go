@@ -40,6 +40,7 @@ func viewKey(item *client.Item, values bool) api.Key {
 // appendKey appends the JSON of a key as a line. It has the fields of viewKey. A text whose JSON takes more than longest bytes
 // becomes value_base64, so that POST /v1/batch accepts the line.
 func appendKey(text []byte, item *client.Item, values bool, longest int) []byte {
+	begin := len(text)
 	if utf8.Valid(item.Key) {
 		text = jsontext.AppendString(append(text, `{"key":`...), item.Key)
 	} else {
@@ -60,7 +61,7 @@ func appendKey(text []byte, item *client.Item, values bool, longest int) []byte 
 		text = a.Expires.UTC().AppendFormat(append(text, `,"expires":"`...), time.RFC3339Nano)
 		text = append(text, '"')
 	}
-	return append(text, "}\n"...)
+	return append(jsontext.EscapeLineEnds(text, begin), "}\n"...)
 }
 
 func appendValue(text, value []byte, longest int) []byte {

@@ -116,7 +116,7 @@ func TestListRefusals(t *testing.T) {
 		"cursor=x":                               "is none",
 		"prefix=b&cursor=" + page.Next:           "another listing",
 		"prefix=a&reverse=1&cursor=" + page.Next: "another listing",
-		"prefix=a&prefix_base64=YQ":              "not both",
+		"prefix=b&prefix_base64=YQ":              "not both",
 		"perfix=a":                               "unknown query parameter",
 		"values=perhaps":                         "true or false",
 	} {

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -18,16 +19,16 @@ import (
 // putKey serves PUT, and POST with a value. It checks everything else before it reads the body. The request's timeout
 // starts after the body has arrived, because the body has a deadline of its own.
 func (srv *Server) putKey(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r, headersOfValue&^headersOfMeta, "ttl", lockParameter)
+	m, err := parseMutation(x, r, "ttl", lockParameter)
 	if err != nil {
 		return err
 	}
-	ttl, err := m.ttl()
+	ttl, err := m.ttl(r.Header)
 	if err != nil {
 		return err
 	}
 	attributes, some, err := parseAttributes(r.Header)
-	if err != nil {
+	if err := cmp.Or(err, refusePart(r.Header, r.ContentLength)); err != nil {
 		return err
 	}
 	if some {
@@ -38,7 +39,7 @@ func (srv *Server) putKey(x *exchange.Exchange, r *http.Request) error {
 	}
 	body, release, err := x.ReadBody()
 	defer release()
-	if err != nil {
+	if err := cmp.Or(err, refusePart(r.Header, int64(len(body)))); err != nil { // a body in chunks has no size before
 		return err
 	}
 	m.identify(r, func(h *fingerprint) {
@@ -74,9 +75,9 @@ func (srv *Server) storeValue(ctx context.Context, x *exchange.Exchange, m *muta
 
 // deleteKey serves DELETE. The answer does not say whether the key existed, so a repeated DELETE gets the same answer.
 func (srv *Server) deleteKey(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r, headersOfPart)
+	m, err := parseMutation(x, r)
 	if err == nil {
-		err = x.NoBody()
+		err = cmp.Or(refusePart(r.Header, -1), x.NoBody())
 	}
 	if err != nil {
 		return err
@@ -103,7 +104,7 @@ func (srv *Server) postKey(x *exchange.Exchange, r *http.Request) error {
 	if !r.URL.Query().Has("incr") && x.HasBody() {
 		return srv.putKey(x, r)
 	}
-	m, err := parseMutation(x, r, headersOfValue, "incr", "ttl")
+	m, err := parseMutation(x, r, "incr", "ttl")
 	if err == nil {
 		err = x.NoBody()
 	}
@@ -114,7 +115,7 @@ func (srv *Server) postKey(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	ttl, err := m.ttl()
+	ttl, err := m.ttl(r.Header)
 	if err != nil {
 		return err
 	}
@@ -153,15 +154,12 @@ type mutation struct {
 }
 
 // parseMutation parses the request except for its body and the values of parameters. These are the query parameters
-// that the method allows besides timeout=. It refuses the ignored headers.
-func parseMutation(x *exchange.Exchange, r *http.Request, ignored headerSet, parameters ...string) (m mutation, err error) {
+// that the method allows besides timeout=.
+func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) (m mutation, err error) {
 	if m.key, err = keyFromPath(r.URL); err != nil {
 		return m, err
 	}
 	if m.query, m.timeout, err = x.TimedQuery(append(parameters, "timeout")...); err != nil {
-		return m, err
-	}
-	if err := refuseIgnored(r.Header, ignored); err != nil {
 		return m, err
 	}
 	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {
@@ -182,21 +180,21 @@ func parseMutation(x *exchange.Exchange, r *http.Request, ignored headerSet, par
 
 // ttl returns the duration in ttl=, or 0 if there is none. ttl=none also adds the option that exempts the write from a
 // default TTL. Unlike a timeout, a TTL that is too long is refused. If it were reduced, the value would expire too soon.
-func (m *mutation) ttl() (time.Duration, error) {
+func (m *mutation) ttl(h http.Header) (time.Duration, error) {
 	s, ok := m.query.Lookup("ttl")
 	if !ok {
-		return 0, nil
+		return 0, refuseOtherTTL(h, 0)
 	}
 	if strings.EqualFold(s, api.NoTTL) {
 		m.options = append(m.options, client.NoDefaultTTL())
-		return 0, nil
+		return 0, refuseOtherTTL(h, 0)
 	}
 	d, ok := exchange.ParseTTL(s)
 	if !ok {
 		return 0, kverr.Newf(kverr.BadRequest,
 			`ttl= must be a duration such as "30s", "1h30m", "7d", or seconds such as "30", from 1ms to 100 years (36500d)`)
 	}
-	return d, nil
+	return d, refuseOtherTTL(h, d)
 }
 
 // delta returns the number in incr=.

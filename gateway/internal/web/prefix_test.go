@@ -15,7 +15,7 @@ import (
 
 func TestDeletePrefix(t *testing.T) {
 	h, keys := filled(t)
-	for _, query := range []string{"", "?prefix=", "?prefix_base64=", "?prefix=a&limit=1", "?prefix=a&prefix_base64=YQ"} {
+	for _, query := range []string{"", "?prefix=", "?prefix_base64=", "?prefix=a&limit=1", "?prefix=b&prefix_base64=YQ"} {
 		require.Equal(t, 400, h.do(http.MethodDelete, "/v1/kv"+query, nil).StatusCode, query)
 	}
 	for _, header := range []string{`If-Match: "1"`, "If-None-Match: *", "Idempotency-Key: u"} {

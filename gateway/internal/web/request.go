@@ -57,27 +57,42 @@ func parseAttributes(h http.Header) (client.Attributes, bool, error) {
 		ContentType:     strings.Join(h["Content-Type"], ", "),
 		ContentEncoding: strings.Join(h["Content-Encoding"], ", "),
 	}
-	size := len(a.ContentType) + len(a.ContentEncoding)
-	for name, lines := range h {
-		if !strings.HasPrefix(name, metaPrefix) {
-			continue
-		}
-		short := strings.ToLower(name[len(metaPrefix):])
-		if short == "" {
-			return a, false, kverr.New(kverr.BadRequest, "Kring-Meta- needs a name after it, such as Kring-Meta-Owner")
-		}
-		if a.Metadata == nil {
-			a.Metadata = make(map[string]string)
-		}
-		value := strings.Join(lines, ", ")
-		a.Metadata[short] = value
-		size += len(short) + len(value)
+	var err error
+	if a.Metadata, err = parseMeta(h); err != nil {
+		return a, false, err
 	}
+	size := sizeOfAttributes(&a)
 	if size > MaxAttributeBytes {
 		return a, false, kverr.Newf(kverr.BadRequest,
 			"Content-Type, Content-Encoding and Kring-Meta-* have %d bytes together: at most %d are kept", size, MaxAttributeBytes)
 	}
 	return a, size > 0, nil
+}
+
+// parseMeta returns the metadata in Kring-Meta-*, or nil if there is none.
+func parseMeta(h http.Header) (meta map[string]string, err error) {
+	for name, lines := range h {
+		short, found := strings.CutPrefix(name, metaPrefix)
+		switch {
+		case !found:
+			continue
+		case short == "":
+			return nil, kverr.New(kverr.BadRequest, "Kring-Meta- needs a name after it, such as Kring-Meta-Owner")
+		case meta == nil:
+			meta = make(map[string]string)
+		}
+		meta[strings.ToLower(short)] = strings.Join(lines, ", ")
+	}
+	return meta, nil
+}
+
+// sizeOfAttributes returns the bytes that count against MaxAttributeBytes.
+func sizeOfAttributes(a *client.Attributes) int {
+	size := len(a.ContentType) + len(a.ContentEncoding)
+	for name, value := range a.Metadata {
+		size += len(name) + len(value)
+	}
+	return size
 }
 
 var defaultContentType = []string{"application/octet-stream"}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -57,11 +58,19 @@ func sendHolder(x *exchange.Exchange, l *stateLock) {
 	x.AnswerAs(http.StatusLocked, "application/json", l.Value.Value)
 }
 
+// checkLockHeaders refuses a TTL, because a lock never expires. It also refuses each condition but the method's own.
+func checkLockHeaders(r *http.Request) error {
+	if r.Method == methodUnlock {
+		return refuseOtherCondition(r.Header, &client.Condition{IfExists: true})
+	}
+	return cmp.Or(refuseOtherTTL(r.Header, 0), refuseOtherCondition(r.Header, &client.Condition{IfAbsent: true}))
+}
+
 // changeLock serves LOCK and UNLOCK. Both may be repeated. An UNLOCK without an ID removes any lock: Terraform's
 // force-unlock sends that.
 func (srv *Server) changeLock(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r, headersOfKey|headersOfTTL)
-	if err != nil {
+	m, err := parseMutation(x, r)
+	if err := cmp.Or(err, checkLockHeaders(r)); err != nil {
 		return err
 	}
 	body, release, err := x.ReadBodyUpTo(maxLockBytes, kverr.Newf(kverr.BadRequest, "a lock takes at most %d bytes", maxLockBytes))

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"net/http"
 	"time"
 
@@ -9,7 +10,7 @@ import (
 
 // touchKey serves PATCH, which changes only the expiry of a key.
 func (srv *Server) touchKey(x *exchange.Exchange, r *http.Request) error {
-	m, err := parseMutation(x, r, headersOfValue, "ttl")
+	m, err := parseMutation(x, r, "ttl")
 	if err == nil {
 		err = x.NoBody()
 	}
@@ -17,7 +18,7 @@ func (srv *Server) touchKey(x *exchange.Exchange, r *http.Request) error {
 		return err
 	}
 	ttl, err := exchange.ParseNewTTL(m.query.Get("ttl"))
-	if err != nil {
+	if err := cmp.Or(err, refuseOtherTTL(r.Header, ttl)); err != nil {
 		return err
 	}
 	m.identify(r, func(h *fingerprint) { h.number(int64(ttl)) })

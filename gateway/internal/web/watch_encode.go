@@ -1,14 +1,13 @@
 package web
 
 import (
-	"bytes"
 	"strconv"
-	"strings"
 	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -62,7 +61,6 @@ func appendChange(text []byte, c *client.Change, lines bool) []byte {
 	brace := len(text)
 	text = appendKey(text, &c.Item, c.Value != nil, 2*len(c.Value)+maxEncodedBytes)
 	text[brace] = ','
-	text = escapeLineEnds(text, brace)
 	if !lines {
 		text = append(text, '\n')
 	}
@@ -79,7 +77,7 @@ func appendPosition(text []byte, c *client.Change, lines bool) []byte {
 	text = append(text, `{"event":"`+name+`"`...)
 	if c.Stall != nil {
 		text = strconv.AppendInt(append(text, `,"partitions":`...), int64(len(c.Stall.Partitions)), 10)
-		text = appendField(text, `,"reason":`, c.Stall.Reason)
+		text = jsontext.EscapeLineEnds(appendField(text, `,"reason":`, c.Stall.Reason), len(text))
 	}
 	if lines {
 		return append(append(append(text, `,"position":"`...), at...), "\"}\n"...)
@@ -88,18 +86,6 @@ func appendPosition(text []byte, c *client.Change, lines bool) []byte {
 		at = client.NoPosition
 	}
 	return append(append(append(text, "}\nid: "...), at...), "\n\n"...)
-}
-
-// lineEnds escapes the characters beyond ASCII at which Python's splitlines ends a line. JSON allows them in strings.
-var lineEnds = strings.NewReplacer("\u0085", `\u0085`, "\u2028", `\u2028`, "\u2029", `\u2029`)
-
-// escapeLineEnds applies lineEnds to the JSON in text[begin:].
-func escapeLineEnds(text []byte, begin int) []byte {
-	line := text[begin:]
-	if !bytes.Contains(line, []byte("\u0085")) && !bytes.Contains(line, []byte("\u2028")) && !bytes.Contains(line, []byte("\u2029")) {
-		return text
-	}
-	return append(text[:begin], lineEnds.Replace(string(line))...)
 }
 
 func appendWatchError(text []byte, e *kverr.Error, lines bool) []byte {

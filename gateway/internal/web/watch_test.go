@@ -111,7 +111,7 @@ func TestWatchAsLinesInAnotherServer(t *testing.T) {
 
 func TestWatchRefusals(t *testing.T) {
 	h, _ := startScripted(t)
-	for _, query := range []string{"key=", "key=a&prefix=a", "key=a&key_base64=YQ", "initial=perhaps", "limit=1"} {
+	for _, query := range []string{"key=", "key=a&prefix=a", "key=b&key_base64=YQ", "initial=perhaps", "limit=1"} {
 		require.Equal(t, "bad_request", h.do("GET", "/v1/watch?"+query, nil).problem(t).Code, query)
 	}
 	body := openWatch(t, "http://"+h.address+"/v1/watch", "", http.Header{})

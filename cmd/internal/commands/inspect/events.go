@@ -2,7 +2,6 @@ package inspect
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/jsontext"
 )
 
 const eventsHelp = `Print the newest 4096 events: members that started or failed, failovers, operations and settings. A change has a few
@@ -98,7 +98,7 @@ func printEvents(ctx context.Context, cmd *cobra.Command, c *rest.Client, a *eve
 
 func printEvent(w io.Writer, format string, e *api.Event) error {
 	if format == output.JSON {
-		return json.NewEncoder(w).Encode(e)
+		return jsontext.WriteLine(w, e)
 	}
 	text := output.Printable(e.Text)
 	if e.Operation != 0 {

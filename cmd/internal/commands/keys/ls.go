@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/url"
@@ -17,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/jsontext"
 )
 
 const lsHelp = `List keys in byte order, one on each line: those that begin with PREFIX, or all. Each key appears once, also while
@@ -132,7 +132,7 @@ func (f *lsFlags) page(ctx context.Context, c *rest.Client, query url.Values) (*
 
 func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
 	if f.format == output.JSON {
-		return json.NewEncoder(w).Encode(k)
+		return jsontext.WriteLine(w, k)
 	}
 	b, _, err := rest.BytesOf(k)
 	if err != nil {

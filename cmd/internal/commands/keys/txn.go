@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/ring/client"
@@ -178,7 +179,7 @@ func printTransaction(w io.Writer, request []byte, answers []api.BatchAnswer, fo
 	for i := range answers {
 		a := &answers[i]
 		if format == output.JSON {
-			if err := json.NewEncoder(w).Encode(a); err != nil {
+			if err := jsontext.WriteLine(w, a); err != nil {
 				return err
 			}
 			continue

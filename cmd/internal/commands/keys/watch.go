@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -21,6 +20,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/jsontext"
 )
 
 const watchHelp = `Print a line for each change of the keys that begin with PREFIX, or of all keys: the event, the version and the key.
@@ -111,7 +111,7 @@ func (f *watchFlags) report(ctx context.Context, cmd *cobra.Command, c *api.Chan
 	out := cmd.OutOrStdout()
 	switch {
 	case f.format == output.JSON && f.command == "":
-		return json.NewEncoder(out).Encode(c)
+		return jsontext.WriteLine(out, c)
 	case c.Event == api.ChangeSynced && cli.IsTerminal(cmd.ErrOrStderr()):
 		fmt.Fprintln(cmd.ErrOrStderr(), "Waiting for changes. Ctrl-C ends the watch.")
 		return nil

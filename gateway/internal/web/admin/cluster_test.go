@@ -179,7 +179,7 @@ func TestLocate(t *testing.T) {
 		require.Len(t, v.Members, 3)
 		require.Equal(t, uint64(42), v.TableVersion)
 	}
-	for _, bad := range []string{"", "?key=", "?key=a&key_base64=YQ", "?key_base64=*", "?key=%zz", "?k=a", "?key=a&key=b"} {
+	for _, bad := range []string{"", "?key=", "?key=b&key_base64=YQ", "?key_base64=*", "?key=%zz", "?k=a", "?key=a&key=b"} {
 		require.Equal(t, 400, h.do(http.MethodGet, "/v1/cluster/locate"+bad, nil).StatusCode, bad)
 	}
 }

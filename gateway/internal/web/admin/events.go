@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/jsontext"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -242,7 +242,7 @@ func (s *eventStream) appendEvents(resp *kringv1.WatchEventsResponse, nameOf fun
 		s.appendBlock("lost", []byte(`{"text":"some events before the next one are no longer remembered"}`))
 	}
 	for _, e := range resp.GetEvents() {
-		data, err := json.Marshal(view.Event(e))
+		data, err := jsontext.Marshal(view.Event(e))
 		if err != nil {
 			return err
 		}

@@ -50,7 +50,7 @@ func TextOrBase64(name []byte) (text, encoded string) {
 // Query is a request's parsed query; the zero value is an empty one.
 type Query struct{ url.Values }
 
-// ParseQuery refuses a malformed query, a repeated parameter, and a parameter that is not in allowed. If the gateway
+// ParseQuery refuses a malformed query, a parameter with two values, and a parameter that is not in allowed. If the gateway
 // ignored a misspelled parameter, the client would expect it to work.
 func ParseQuery(raw string, allowed ...string) (Query, error) {
 	if raw == "" {
@@ -67,11 +67,16 @@ func ParseQuery(raw string, allowed ...string) (Query, error) {
 		case !slices.Contains(allowed, name):
 			return Query{}, kverr.Newf(kverr.BadRequest, "unknown query parameter %q: here are known %s",
 				name, strings.Join(allowed, ", "))
-		case len(values[name]) > 1:
-			return Query{}, kverr.Newf(kverr.BadRequest, "%s= is given twice", name)
+		case differ(values[name]):
+			return Query{}, kverr.Newf(kverr.BadRequest, "%s= is given twice, with different values", name)
 		}
 	}
 	return Query{values}, nil
+}
+
+// differ reports whether the repeats of a parameter or a header contradict each other.
+func differ(values []string) bool {
+	return slices.ContainsFunc(values, func(v string) bool { return v != values[0] })
 }
 
 // Lookup returns a parameter, and whether the query has it.
@@ -100,12 +105,12 @@ func (q Query) Bool(name string) (bool, error) {
 func (q Query) Key(name string) (key []byte, given bool, err error) {
 	text, plain := q.Lookup(name)
 	encoded, other := q.Lookup(name + "_base64")
-	if plain && other {
-		return nil, false, kverr.Newf(kverr.BadRequest, "give %s= or %[1]s_base64=, not both", name)
-	}
 	key = []byte(text)
 	if other {
 		key, err = DecodeBase64(encoded)
+	}
+	if plain && string(key) != text {
+		return nil, false, kverr.Newf(kverr.BadRequest, "%s= and %[1]s_base64= differ: give one, not both", name)
 	}
 	if len(key) > core.MaxKeyBytes {
 		err = kverr.Newf(kverr.KeyTooLong, "%s= is longer than a key can be: %d bytes", name, core.MaxKeyBytes)
@@ -179,8 +184,8 @@ func CheckIdempotencyKey(lines []string) error {
 	switch {
 	case len(lines) == 0:
 		return nil
-	case len(lines) > 1:
-		return kverr.New(kverr.BadRequest, "Idempotency-Key is given twice")
+	case differ(lines):
+		return kverr.New(kverr.BadRequest, "Idempotency-Key is given twice, with different values")
 	case lines[0] == "" || len(lines[0]) > client.MaxIdempotencyKeyBytes:
 		return kverr.Newf(kverr.BadRequest, "Idempotency-Key must have 1 to %d bytes; a UUID will do", client.MaxIdempotencyKeyBytes)
 	}

@@ -1,0 +1,87 @@
+package web
+
+import (
+	"context"
+	"crypto/sha256"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// The delete of a listed key succeeds if the key has the listed version, or is gone. No single condition says both. So a transaction
+// first expects the versions. If it fails only for keys that are gone, it runs again, and expects these keys to be absent.
+
+const (
+	listedAttempts = 8  // while further keys disappear
+	listedReads    = 64 // at the same time
+)
+
+// transactListed runs a transaction. listed has the places of its deletes of listed keys. It changes the conditions of these in ops.
+func (srv *Server) transactListed(ctx context.Context, ops []client.Op, listed []int, options []client.Option) ([]client.OpResult, error) {
+	for attempt := 1; ; attempt++ {
+		results, err := srv.transact(ctx, ops, options)
+		if kverr.CodeOf(err) != kverr.PreconditionFailed || attempt == listedAttempts || !onlyGone(results, listed) {
+			return results, err
+		}
+		if listed, err = srv.expectAbsent(ctx, ops, listed); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// onlyGone reports whether each failed condition is that of a listed key which is gone.
+func onlyGone(results []client.OpResult, listed []int) (gone bool) {
+	for i := range results {
+		if results[i].Err == nil {
+			continue
+		}
+		if _, found := slices.BinarySearch(listed, i); !found || results[i].Version != 0 {
+			return false
+		}
+		gone = true
+	}
+	return gone
+}
+
+// expectAbsent changes the condition of each listed key that is gone, and returns the others. It reads all of them, because a failed
+// transaction reports the keys of only one partition.
+func (srv *Server) expectAbsent(ctx context.Context, ops []client.Op, listed []int) ([]int, error) {
+	gone := make([]bool, len(ops))
+	reads, ctx := errgroup.WithContext(ctx)
+	reads.SetLimit(listedReads)
+	for _, i := range listed {
+		reads.Go(func() error {
+			_, err := srv.core.Client.Head(ctx, ops[i].Key)
+			if kverr.CodeOf(err) != kverr.NotFound {
+				return err
+			}
+			gone[i], ops[i].Options = true, []client.Option{client.IfVersion(0)}
+			return nil
+		})
+	}
+	err := reads.Wait()
+	return slices.DeleteFunc(listed, func(i int) bool { return gone[i] }), err
+}
+
+// hashOfListed returns the hash under which the cluster remembers a transaction with listed keys. The client's own hash would differ
+// between the attempts. Without listed keys, it returns nil, which selects the client's hash.
+func hashOfListed(ops []client.Op, listed []int) []byte {
+	if len(listed) == 0 {
+		return nil
+	}
+	h := &fingerprint{hash: sha256.New()}
+	for i := range ops {
+		asked := client.AskedBy(ops[i].Options...)
+		h.number(int64(ops[i].Kind))
+		h.bytes(ops[i].Key)
+		h.bytes(ops[i].Value)
+		h.condition(&asked.Condition)
+		h.attributes(&asked.Attributes)
+		h.number(asked.Attributes.Expires.UnixMilli())
+		h.number(int64(asked.TTL))
+	}
+	return h.hash.Sum(nil)
+}
