@@ -245,13 +245,21 @@ func (b *books) arrivals() float64 {
 	return float64(n) / to.Sub(from).Seconds()
 }
 
-// lost returns the number of operations that count as failures for a threshold or a comparison. The results of earlier
-// releases have no Account.
+// Dropped returns the number of operations that count as never sent: see Account.Dropped. The results of earlier releases have no
+// Account.
+func (r *Result) Dropped() uint64 {
+	if r.Account == nil {
+		return r.Generator.Skipped + r.Generator.Unsent
+	}
+	return r.Account.Dropped
+}
+
+// lost returns the number of operations that count as failures for a threshold or a comparison.
 func (r *Result) lost() uint64 {
 	if a := r.Account; a != nil {
 		return a.Failed + a.Hanging + a.Dropped
 	}
-	return r.Failed + r.Generator.Skipped + r.Generator.Unsent
+	return r.Failed + r.Dropped()
 }
 
 // p99 returns the p99 of all operations in microseconds, or false if too few were answered.

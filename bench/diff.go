@@ -13,13 +13,14 @@ import (
 type Difference struct {
 	Figure         string  `json:"figure"`
 	HigherIsBetter bool    `json:"higher_is_better"`
-	A              float64 `json:"a"` // geometric mean over the runs
+	A              float64 `json:"a"` // geometric mean over the runs; for failures the mean, and for outages the longest
 	B              float64 `json:"b"`
 	RunsA          int     `json:"runs_a"`
 	RunsB          int     `json:"runs_b"`
-	Ratio          float64 `json:"ratio"` // B ÷ A
+	Ratio          float64 `json:"ratio"` // B ÷ A; 0 for failures and outages
 	// Low and High are the confidence interval of Ratio, from Student's interval on the logarithms. The intervals of all figures
-	// hold together with a confidence of 95%. They are null if nothing shows how much the figure varies by chance.
+	// hold together with a confidence of 95%. They are null if nothing shows how much the figure varies by chance. If B is much
+	// worse, the variation of A alone gives the end that is nearer to 1.
 	Low  *float64 `json:"low"`
 	High *float64 `json:"high"`
 	// Regression is true if B is worse by more than the bound. If there is an interval, it must also exclude 1.
@@ -44,12 +45,15 @@ type figure struct {
 	second func(*Second) float64 // nil if the seconds lack it
 }
 
+// rarestFigure depends on so few operations that equal runs differ by large factors.
+const rarestFigure = "p99.9 (µs)"
+
 func figures(all []*Result) []figure {
 	fs := []figure{
 		{"operations a second", true, func(r *Result) float64 { return r.Throughput }, func(s *Second) float64 { return s.PerSecond }},
 		{"p50 (µs)", false, func(r *Result) float64 { return r.Latency.P50 }, func(s *Second) float64 { return s.P50 }},
 		{"p99 (µs)", false, func(r *Result) float64 { return r.Latency.P99 }, func(s *Second) float64 { return s.P99 }},
-		{"p99.9 (µs)", false, func(r *Result) float64 { return r.Latency.P999 }, func(s *Second) float64 { return s.P999 }},
+		{rarestFigure, false, func(r *Result) float64 { return r.Latency.P999 }, func(s *Second) float64 { return s.P999 }},
 	}
 	kinds := map[string]bool{}
 	for _, r := range all {
@@ -81,8 +85,6 @@ func figures(all []*Result) []figure {
 }
 
 const (
-	// maxMoreFailed is the largest increase of the share of failed operations that is not a regression.
-	maxMoreFailed = 0.001
 	// falseAlarms is the highest chance that any interval of a comparison misses the truth. Each figure gets an equal part of it.
 	falseAlarms = 0.05
 	// leastSeconds is how many seconds of a single run can stand in for repeats.
@@ -90,7 +92,8 @@ const (
 )
 
 // Diff compares runs b with runs a. bound is the fraction by which b may be worse, such as 0.05. Diff skips figures
-// that a run lacks. notes lists what weakens the comparison. Diff fails if the runs have different settings.
+// that a run lacks, but always ends with the failures and the outages. notes lists what weakens the comparison.
+// Diff fails if the runs have different settings.
 func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err error) {
 	if len(a) == 0 || len(b) == 0 || !(bound >= 0) {
 		return nil, nil, errors.New("a comparison needs a run on each side, and a bound of 0 or more")
@@ -102,7 +105,7 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 	compared := slices.DeleteFunc(figures(runs), func(f figure) bool {
 		return slices.ContainsFunc(runs, func(r *Result) bool { return !(f.of(r) > 0) })
 	})
-	chance := falseAlarms / float64(len(compared)+1) // one more for the share that failed
+	chance := falseAlarms / float64(len(compared)+1) // one more for the failures
 	single := len(runs) == 2
 	blind := single && min(len(wholeSeconds(a[0])), len(wholeSeconds(b[0]))) < leastSeconds
 	if blind {
@@ -110,21 +113,17 @@ func Diff(a, b []*Result, bound float64) (all []Difference, notes []string, err 
 	}
 	for _, f := range compared {
 		d := compare(f, sampleOf(a, f, math.Log, single), sampleOf(b, f, math.Log, single), chance)
+		if f.second != nil && f.name != rarestFigure {
+			d.narrow(leastWorse(f, a, b))
+		}
 		d.judge(bound, blind)
 		all = append(all, d)
 	}
-	share := figure{name: "share that failed", of: failedShare, second: failedShareOfSecond}
-	plain := func(v float64) float64 { return v }
-	sa, sb := sampleOf(a, share, plain, single), sampleOf(b, share, plain, single)
-	if half, _ := margin(sa, sb, chance); sb.mean-sa.mean > max(maxMoreFailed, half) {
-		all = append(all, Difference{
-			Figure: share.name, A: sa.mean, B: sb.mean, RunsA: len(a), RunsB: len(b), Regression: true, Verdict: verdictWorse,
-		})
-	}
-	if len(all) == 0 {
+	failures := compareFailures(a, b)
+	if len(all) == 0 && !failures.Regression {
 		return nil, nil, errors.New("the results have no figure in common: compare runs in which operations succeeded, and no sweeps")
 	}
-	return all, notes, nil
+	return append(all, failures, compareOutages(a, b)), notes, nil
 }
 
 // alike returns an error if the runs differ in their settings or the format is wrong. It returns a note for anything
@@ -168,24 +167,14 @@ func alike(runs []*Result) (notes []string, err error) {
 		if r.Generator.Bottleneck {
 			note("the generator was the bottleneck of a run: its figures say more of it than of the target")
 		}
+		if r.Settings.Loop == "closed" {
+			note(closedLoopNote)
+		}
 		if r.Interrupted {
 			note("a run was interrupted")
 		}
 	}
 	return notes, nil
-}
-
-// failedShare returns the share of the operations that failed, hung or were never sent.
-func failedShare(r *Result) float64 {
-	return float64(r.lost()) / float64(max(1, r.lost()+r.Operations))
-}
-
-func failedShareOfSecond(s *Second) float64 {
-	lost := s.Skipped
-	for _, n := range s.Errors {
-		lost += n
-	}
-	return float64(lost) / float64(max(1, lost+s.Operations))
 }
 
 // wholeSeconds returns the seconds of a run without a short one at its end.
@@ -196,7 +185,7 @@ func wholeSeconds(r *Result) []Second {
 // sampleOf returns a figure of the runs on a scale. If single is set, there are no repeats, and a run is taken to vary as much as one
 // of its seconds.
 func sampleOf(runs []*Result, f figure, scale func(float64) float64, single bool) sample {
-	var values, seconds []float64
+	var values []float64
 	for _, r := range runs {
 		values = append(values, scale(f.of(r)))
 	}
@@ -204,16 +193,21 @@ func sampleOf(runs []*Result, f figure, scale func(float64) float64, single bool
 	if !single || f.second == nil {
 		return s
 	}
-	for _, second := range wholeSeconds(runs[0]) {
-		if v := scale(f.second(&second)); !math.IsInf(v, 0) {
-			seconds = append(seconds, v)
-		}
-	}
-	if len(seconds) >= leastSeconds {
+	if seconds := secondsOf(runs[0], f, scale); len(seconds) >= leastSeconds {
 		within := newSample(seconds)
 		s.variance, s.freedom = within.variance, within.freedom
 	}
 	return s
+}
+
+// secondsOf returns a figure on a scale, for each whole second that has it.
+func secondsOf(r *Result, f figure, scale func(float64) float64) (values []float64) {
+	for _, second := range wholeSeconds(r) {
+		if v := scale(f.second(&second)); !math.IsInf(v, 0) {
+			values = append(values, v)
+		}
+	}
+	return values
 }
 
 // compare returns the ratio of two samples of logarithms, and its interval.
@@ -227,6 +221,17 @@ func compare(f figure, a, b sample, chance float64) Difference {
 		d.Low, d.High = new(d.Ratio*math.Exp(-half)), new(d.Ratio*math.Exp(half))
 	}
 	return d
+}
+
+// narrow moves one end of the interval, if B is certainly worse by the factor whose logarithm is least.
+func (d *Difference) narrow(least float64) {
+	switch {
+	case least <= 0 || d.Low == nil:
+	case d.HigherIsBetter:
+		*d.High = min(*d.High, max(d.Ratio, math.Exp(-least)))
+	default:
+		*d.Low = max(*d.Low, min(d.Ratio, math.Exp(least)))
+	}
 }
 
 // widestMargin keeps an interval finite, as JSON needs it.

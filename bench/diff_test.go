@@ -66,7 +66,8 @@ func TestDiffFindsRegressions(t *testing.T) {
 	failing := repeats(100)
 	failing[0].Failed = 10
 	assert.True(t, diff(t, repeats(100), failing, 0.05)["share that failed"].Regression)
-	assert.NotContains(t, diff(t, failing, failing, 0.05), "share that failed")
+	assert.Equal(t, verdictSame, diff(t, failing, failing, 0.05)["share that failed"].Verdict)
+	assert.Equal(t, verdictBetter, diff(t, failing, repeats(100), 0.05)["share that failed"].Verdict)
 }
 
 func TestDiffRefusesTheUnlike(t *testing.T) {
@@ -103,24 +104,44 @@ func TestStudent(t *testing.T) {
 	assert.InDeltaSlice(t, []float64{12.706, 4.303, 2.776, 4.032, 2.042, 4.781}, got, 0.001)
 }
 
-// noisy returns runs of ten seconds with 15 figures and a share that fails. Each varies by chance. slower multiplies the latencies.
-func noisy(random *rand.Rand, runs int, slower float64) (all []*Result) {
-	some := func(usual float64) float64 { return usual * math.Exp(0.1*random.NormFloat64()) }
-	latency := func() Summary {
-		return Summary{P50: some(100 * slower), P99: some(900 * slower), P999: some(2000 * slower)}
-	}
-	for range runs {
+// trouble is what a simulated run suffers.
+type trouble struct {
+	slower  float64 // multiplies the p99, if not 0
+	failing float64 // chance of each operation
+	refuses float64 // seconds in which all operations fail
+	stalls  float64 // seconds for which all operations wait. The loop is closed, so the p99 stays
+	runs    int     // that suffer; 0: all
+}
+
+// noisy returns runs of 1,000 operations a second with 15 figures. Each figure varies by 10% between the runs, and by
+// another 10% to 20% between the seconds.
+func noisy(random *rand.Rand, runs, seconds int, suffered trouble) (all []*Result) {
+	vary := func(usual, by float64) float64 { return usual * math.Exp(by*random.NormFloat64()) }
+	some := func(usual float64) float64 { return vary(usual, 0.1) }
+	for run := range runs {
+		tr := suffered
+		if tr.runs > 0 && run >= tr.runs {
+			tr = trouble{}
+		}
+		latency := func() Summary {
+			slower := max(tr.slower, 1)
+			return Summary{P50: some(100), P99: some(900 * slower), P999: some(2000 * slower), Max: vary(20e3, 0.8) + tr.stalls*1e6}
+		}
 		r := &Result{
-			Format: ResultFormat, Operations: 10_000, Failed: uint64(some(500)), Throughput: some(1000), Latency: latency(), DiskPerUserByte: some(5),
+			Format: ResultFormat, Throughput: some(1000), Latency: latency(), DiskPerUserByte: some(5),
 			Processes: []ProcessUse{{PerMillion: some(30), PeakMemory: uint64(some(1e8))}}, Kinds: map[string]ByKind{},
 		}
 		for _, kind := range kindNames[:4] {
 			r.Kinds[kind] = ByKind{Latency: latency()}
 		}
-		for range 10 {
-			l := latency()
+		begin, l := 1+3*random.Float64(), r.Latency
+		for i := range seconds {
+			out := max(0, min(float64(i+1), begin+tr.refuses)-max(float64(i), begin))
+			failed := uint64(min(1000, max(0, math.Round(1000*(out+tr.failing)+math.Sqrt(1000*tr.failing)*random.NormFloat64()))))
+			r.Operations, r.Failed = r.Operations+1000-failed, r.Failed+failed
 			r.Seconds = append(r.Seconds, Second{
-				Length: 1, Operations: 1000, PerSecond: some(1000), P50: l.P50, P99: l.P99, P999: l.P999, Errors: map[string]uint64{"busy": uint64(some(50))},
+				Length: 1, Operations: 1000 - failed, PerSecond: some(r.Throughput) * float64(1000-failed) / 1000,
+				P50: vary(l.P50, 0.2), P99: vary(l.P99, 0.2), P999: vary(l.P999, 0.2), Errors: map[string]uint64{"busy": failed},
 			})
 		}
 		all = append(all, r)
@@ -128,23 +149,52 @@ func noisy(random *rand.Rand, runs int, slower float64) (all []*Result) {
 	return all
 }
 
-func TestDiffOfEqualSetsRarelyFails(t *testing.T) {
-	const trials = 400
-	for _, runs := range [][2]int{{1, 1}, {1, 4}, {2, 2}, {3, 3}, {5, 5}, {10, 3}} {
-		random := rand.New(rand.NewPCG(1, uint64(runs[0])))
-		failures := func(slower float64) (n int) {
+func TestDiffTellsWorseFromEqual(t *testing.T) {
+	const trials = 300
+	for _, test := range []struct {
+		name          string
+		before, after trouble
+		figure        string // that must be worse; empty: the sets are equal
+	}{
+		{"equal", trouble{}, trouble{}, ""},
+		{"equal with rare failures", trouble{failing: 0.002}, trouble{failing: 0.002}, ""},
+		{"equal with many failures", trouble{failing: 0.05}, trouble{failing: 0.05}, ""},
+		{"equal with a failover", trouble{refuses: 1.5}, trouble{refuses: 1.5}, ""},
+		{"1% fail", trouble{}, trouble{failing: 0.01}, "share that failed"},
+		{"1% more fail", trouble{failing: 0.02}, trouble{failing: 0.03}, "share that failed"},
+		{"an outage in one run", trouble{}, trouble{refuses: 1, runs: 1}, "longest outage (s)"},
+		{"a longer outage", trouble{refuses: 1.5}, trouble{refuses: 2.5}, "longest outage (s)"},
+		{"a stall in one run", trouble{}, trouble{stalls: 1, runs: 1}, "longest outage (s)"},
+		{"a doubled p99", trouble{}, trouble{slower: 2}, "p99 (µs)"},
+	} {
+		for _, runs := range [][2]int{{1, 1}, {1, 4}, {2, 2}, {5, 5}} {
+			random, wrong := rand.New(rand.NewPCG(1, uint64(runs[0]))), 0
 			for range trials {
-				all, _, err := Diff(noisy(random, runs[0], 1), noisy(random, runs[1], slower), 0.05)
+				all, _, err := Diff(noisy(random, runs[0], 10, test.before), noisy(random, runs[1], 10, test.after), 0.05)
 				require.NoError(t, err)
-				if slices.ContainsFunc(all, func(d Difference) bool { return d.Regression }) {
-					n++
+				found := slices.ContainsFunc(all, func(d Difference) bool { return d.Regression && (test.figure == "" || d.Figure == test.figure) })
+				if found != (test.figure != "") {
+					wrong++
 				}
 			}
-			return n
+			t.Logf("%s, %v runs: %d of %d verdicts are wrong", test.name, runs, wrong, trials)
+			assert.LessOrEqual(t, wrong, trials/20, "%s, %v runs", test.name, runs)
 		}
-		equal, slower := failures(1), failures(2)
-		t.Logf("%v runs: of %d comparisons, %d of equal sets fail, and %d with twice the latency", runs, trials, equal, slower)
-		assert.LessOrEqual(t, equal, trials/20, "%v runs", runs)
-		assert.Greater(t, slower, trials/2, "%v runs", runs)
 	}
+}
+
+func TestAWorseRunDoesNotExcuseItself(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	before, after := noisy(random, 1, 10, trouble{}), noisy(random, 1, 10, trouble{})
+	assert.False(t, diff(t, before, after, 0.05)["p99 (µs)"].Regression)
+	after[0].Latency.P99, after[0].Seconds[4].P99, after[0].Seconds[5].P99 = 400e3, 500e3, 300e3
+	d := diff(t, before, after, 0.05)["p99 (µs)"]
+	assert.True(t, d.Regression, "two bad seconds")
+	assert.Greater(t, *d.Low, 1.0)
+
+	before, after = noisy(random, 3, 10, trouble{}), slices.Concat(noisy(random, 2, 10, trouble{slower: 2.5}), noisy(random, 1, 10, trouble{slower: 300}))
+	assert.True(t, diff(t, before, after, 0.05)["p99 (µs)"].Regression, "one run is far worse than the others")
+
+	all := diff(t, noisy(random, 1, 3600, trouble{}), noisy(random, 1, 3600, trouble{refuses: 1}), 0.05)
+	assert.Equal(t, []bool{false, true}, []bool{all["share that failed"].Regression, all["longest outage (s)"].Regression}, "a second of an hour")
 }

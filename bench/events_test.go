@@ -28,7 +28,7 @@ func TestRunRecordsEvents(t *testing.T) {
 	require.Len(t, r.Events, 1)
 	assert.Equal(t, "n2 is down", r.Events[0].Label)
 	assert.Less(t, r.Events[0].At, 600.0)
-	assert.Empty(t, r.Notes)
+	assert.Equal(t, []string{closedLoopNote}, r.Notes)
 	var inSeconds []Event
 	for _, s := range r.Seconds {
 		inSeconds = append(inSeconds, s.Events...)
@@ -50,8 +50,8 @@ func TestRunSaysThatEventsAreMissing(t *testing.T) {
 		})
 		r := runMix(t.Context(), t, Config{Target: NewMemory(), Workload: mixOf(t, "put", 10, 16), Operations: 10, Events: source})
 		assert.EqualValues(t, 10, r.Operations)
-		require.Len(t, r.Notes, 1)
-		assert.Contains(t, r.Notes[0], test.note)
+		require.Len(t, r.Notes, 2)
+		assert.Contains(t, r.Notes[1], test.note)
 	}
 }
 

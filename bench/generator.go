@@ -28,7 +28,7 @@ type Generator struct {
 }
 
 // Limits for judging the generator. At bottleneckCPUShare it is the bottleneck. It is also the bottleneck if WakeLag at
-// p99 is above both other bottleneck limits and operations were not sent. At machineBusyNote there is only a note.
+// p99 is above both other bottleneck limits and operations were dropped. At machineBusyNote there is only a note.
 const (
 	bottleneckCPUShare  = 0.9
 	bottleneckWakeLag   = 2 * time.Millisecond
@@ -54,7 +54,7 @@ func newGenerator(res *Result, t *counts, u usage) Generator {
 	if res.Settings.Rate > 0 {
 		g.Scheduled = a.Due
 	}
-	g.judge(res.Latency.P99)
+	g.judge(res.Latency.P99, a.Dropped)
 	g.judgeConnections(res, t.queued)
 	g.judgeWorkers(res)
 	if t.exhausted > 0 {
@@ -63,7 +63,7 @@ func newGenerator(res *Result, t *counts, u usage) Generator {
 			formatCount(float64(t.exhausted)))
 	}
 	if a.Dropped > 0 {
-		g.note("%s operations were never sent, so the latencies are a lower bound", formatCount(float64(a.Unsent)))
+		g.note("%s operations were never sent, so the latencies are a lower bound", formatCount(float64(a.Dropped)))
 	}
 	return g
 }
@@ -77,14 +77,14 @@ func matters(delay, p99 float64) bool {
 	return delay > max(micros(int64(bottleneckWakeLag)), bottleneckWakeShare*p99)
 }
 
-// judge decides whether the generator lacked CPU time. p99 is the measured latency in microseconds.
-func (g *Generator) judge(p99 float64) {
+// judge decides whether the generator lacked CPU time. p99 is the measured latency in microseconds, and dropped is Account.Dropped.
+func (g *Generator) judge(p99 float64, dropped uint64) {
 	if g.CPUShare >= bottleneckCPUShare {
 		g.Bottleneck = true
 		g.note("the generator used %.0f%% of the CPU time it may use: give it more cores or lower the load", 100*g.CPUShare)
 	}
 	if matters(g.WakeLag.P99, p99) {
-		g.Bottleneck = g.Bottleneck || g.Skipped+g.Unsent > 0
+		g.Bottleneck = g.Bottleneck || dropped > 0
 		g.note("%s of the latency at p99 is this machine's: the generator started operations late, because it had to wait for a CPU",
 			formatMicros(g.WakeLag.P99))
 	}

@@ -8,18 +8,17 @@ import (
 )
 
 // TestLateStartsMatterAsAPartOfLatencies checks that late starts are worth a note only if they are a large part of p99. They
-// make the generator the bottleneck only if it did not send all operations.
+// make the generator the bottleneck only if it dropped operations.
 func TestLateStartsMatterAsAPartOfLatencies(t *testing.T) {
 	for _, c := range []struct {
 		lag, p99 float64 // ms
 		matters  bool
 	}{{4, 26, false}, {4, 10, true}, {1.9, 2, false}, {50, 100, true}} {
-		g := Generator{WakeLag: Summary{P99: c.lag * 1000}}
-		g.judge(c.p99 * 1000)
+		g := Generator{WakeLag: Summary{P99: c.lag * 1000}, Unsent: 1} // a slot of the last moment
+		g.judge(c.p99*1000, 0)
 		require.False(t, g.Bottleneck, "%+v", c)
 		require.Equal(t, c.matters, len(g.Notes) > 0)
-		g.Unsent = 1
-		g.judge(c.p99 * 1000)
+		g.judge(c.p99*1000, 1)
 		require.Equal(t, c.matters, g.Bottleneck, "%+v", c)
 	}
 }

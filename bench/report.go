@@ -85,7 +85,10 @@ func (p *Printer) Figures(r *Result) {
 		p.printf("; interrupted, these are the results so far")
 	}
 	if a := r.Account; a != nil {
-		p.printf("\n%d were due: %d answered, %d failed, %d still waiting, %d never sent", a.Due, a.Answered, a.Failed, a.Waiting, a.Unsent)
+		p.printf("\n%d were due: %d answered, %d failed, %d still waiting, %d never sent", a.Due, a.Answered, a.Failed, a.Waiting, a.Dropped)
+		if last := a.Unsent - a.Dropped; last > 0 {
+			p.printf(", %d due in the last moment", last)
+		}
 	}
 	p.printf("\n\n%-16s %9s %9s %9s %9s %9s %9s %9s %9s\n", "", "count", "mean", "p50", "p90", "p99", "p99.9", "p99.99", "max")
 	for _, name := range slices.Sorted(maps.Keys(r.Kinds)) {

@@ -81,6 +81,8 @@ type Settings struct {
 	Verified     bool         `json:"verified"`
 }
 
+const closedLoopNote = "a closed loop sends nothing during a stall, so its p99 hides stalls: look at the slowest operation, or measure with --rate"
+
 // result computes the result of the run. stopped is the time when the last worker ended.
 func (r *Runner) result(b *books, stopped time.Time, u usage) (*Result, error) {
 	c, rec := r.config, r.recorder
@@ -97,6 +99,7 @@ func (r *Runner) result(b *books, stopped time.Time, u usage) (*Result, error) {
 	res.Failed = res.Account.Failed
 	if !c.Pace.Open() {
 		res.FewestOfAWorker = slices.MinFunc(r.tallies, func(a, b tally) int { return cmp.Compare(a.arrived, b.arrived) }).arrived
+		res.Notes = append(res.Notes, closedLoopNote)
 	}
 	var err error
 	if res.Latency, err = total.all().summarizeWithHDR(); err != nil {

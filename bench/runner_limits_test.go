@@ -122,5 +122,9 @@ func TestEachRunHasKeysOfItsOwn(t *testing.T) {
 	mix = newMix(t, "d")
 	second := keysOf(target, mix, bench.OpInsert)
 	assert.Greater(t, second[0], first[len(first)-1])
-	assert.EqualValues(t, int(mix.Keys.Count)+len(first)+len(second), mix.Range().Count, "--clean removes all")
+	assert.EqualValues(t, int(mix.Keys.Count)+len(first)+len(second), mix.Range().Count)
+	own := mix.OwnRanges()
+	require.Len(t, own, 2, "the inserts of the first run lie between")
+	assert.Equal(t, mix.Keys.Count, own[0].Count)
+	assert.Equal(t, second[0]+" to "+second[len(second)-1], own[1].String())
 }

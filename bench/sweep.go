@@ -54,7 +54,7 @@ type SweepStep struct {
 	P999       float64 `json:"p999_us"`
 	Failed     uint64  `json:"failed"`
 	Unknown    uint64  `json:"outcome_unknown,omitempty"` // among Failed
-	Unsent     uint64  `json:"unsent"`                    // including skipped slots
+	Unsent     uint64  `json:"unsent"`                    // see Result.Dropped
 	CPUShare   float64 `json:"generator_cpu_share"`
 	Bottleneck bool    `json:"generator_bottleneck"`
 	Held       bool    `json:"held"`
@@ -256,7 +256,7 @@ func (s *Sweep) step(ctx context.Context, r *SweepResult, p Pace) (*Result, erro
 func stepOf(rate float64, res *Result) SweepStep {
 	return SweepStep{
 		Rate: rate, Throughput: res.Throughput, P50: res.Latency.P50, P99: res.Latency.P99, P999: res.Latency.P999, Failed: res.Failed,
-		Unsent: res.Generator.Skipped + res.Generator.Unsent, CPUShare: res.Generator.CPUShare, Bottleneck: res.Generator.Bottleneck,
+		Unsent: res.Dropped(), CPUShare: res.Generator.CPUShare, Bottleneck: res.Generator.Bottleneck,
 		Unknown: res.Errors[kverr.Name(kverr.OutcomeUnknown)],
 	}
 }
@@ -274,7 +274,7 @@ func (r *SweepResult) collect(step *Result) {
 		}
 	}
 	for _, note := range notes {
-		if !slices.Contains(r.Notes, note) {
+		if note != closedLoopNote && !slices.Contains(r.Notes, note) { // a sweep reports no latency of its closed loop
 			r.Notes = append(r.Notes, note)
 		}
 	}

@@ -184,9 +184,24 @@ func (m *Mix) has(kind Kind) bool {
 	return slices.ContainsFunc(m.shares, func(s share) bool { return s.kind == kind })
 }
 
-// Range returns the keys of the workload, including those that it has begun to insert.
+// Range returns the keys from the workload's first one to the last one that it has begun to insert. Those of earlier runs may lie between.
 func (m *Mix) Range() KeyRange {
 	return KeyRange{Prefix: m.Keys.Prefix, Count: m.keys.key(m.keys.end()), Counters: m.has(OpIncr), Empty: m.Sizes.Least() == 0}
+}
+
+// OwnRanges returns the keys of the workload, and those that it has begun to insert. It leaves out the further keys of earlier runs.
+func (m *Mix) OwnRanges() []KeyRange {
+	loaded := m.Range()
+	if m.keys.earlier.Load() == 0 {
+		return []KeyRange{loaded}
+	}
+	inserted := loaded
+	loaded.Count, inserted.First = m.Keys.Count, m.keys.key(m.Keys.Count)
+	inserted.Count -= inserted.First
+	if inserted.Count == 0 {
+		return []KeyRange{loaded}
+	}
+	return []KeyRange{loaded, inserted}
 }
 
 // Verifies reports whether Check can detect a wrong value.

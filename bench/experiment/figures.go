@@ -22,7 +22,7 @@ type Speed struct {
 func speedOf(r *bench.Result) Speed {
 	return Speed{
 		Throughput: r.Throughput, P50: r.Latency.P50, P99: r.Latency.P99, P999: r.Latency.P999, Failed: r.Failed,
-		Unserved: r.Generator.Skipped + r.Generator.Unsent,
+		Unserved: r.Dropped(),
 	}
 }
 

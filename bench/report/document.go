@@ -1,7 +1,9 @@
 package report
 
 import (
+	"cmp"
 	_ "embed" // the page
+	"errors"
 	"fmt"
 	"html/template"
 	"io"
@@ -79,26 +81,47 @@ type chartView struct {
 type legendView struct{ Name, Class string }
 
 // Write writes the page.
-func (d Document) Write(w io.Writer) error {
-	v := view{Title: d.Title, Facts: slices.Clone(d.Facts), Before: d.Tables}
-	switch {
-	case d.Result != nil:
-		if err := v.result(d); err != nil {
-			return err
-		}
-	case d.Sweep != nil:
-		v.sweep(d.Sweep)
-	case d.Study != nil:
-		if err := v.study(d.Study); err != nil {
-			return err
-		}
-	default:
-		return fmt.Errorf("a report needs the result of a run or of a sweep, or a study")
+func (d Document) Write(w io.Writer) error { return WriteAll(w, []Document{d}) }
+
+// WriteAll writes one page with all documents. If there are several, a table of their verdicts comes first.
+func WriteAll(w io.Writer, documents []Document) error {
+	var all struct {
+		Title    string
+		Overview *Table
+		Views    []view
 	}
-	if err := page.Execute(w, v); err != nil {
+	overview := Table{Title: fmt.Sprint(len(documents), " results"), Header: []string{"result", "verdict"}}
+	for i, d := range documents {
+		v, err := d.view()
+		if err != nil {
+			return err
+		}
+		all.Title = cmp.Or(all.Title, v.Title)
+		if len(documents) > 1 {
+			v.Title = fmt.Sprintf("%d of %d: %s", i+1, len(documents), v.Title)
+			all.Overview, overview.Rows = &overview, append(overview.Rows, []string{v.Title, cmp.Or(v.Verdict, &verdictView{}).Text})
+		}
+		all.Views = append(all.Views, v)
+	}
+	if err := page.Execute(w, all); err != nil {
 		return fmt.Errorf("write the report: %w", err)
 	}
 	return nil
+}
+
+func (d Document) view() (v view, err error) {
+	v = view{Title: d.Title, Facts: slices.Clone(d.Facts), Before: d.Tables}
+	switch {
+	case d.Result != nil:
+		err = v.result(d)
+	case d.Sweep != nil:
+		v.sweep(d.Sweep)
+	case d.Study != nil:
+		err = v.study(d.Study)
+	default:
+		err = errors.New("a report needs the result of a run or of a sweep, or a study")
+	}
+	return v, err
 }
 
 func (v *view) chart(c chart) {

@@ -14,7 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-// TestBenchFailsAJobInAnOutage follows the recipe of docs/measuring.md with a harmless change, and with one that freezes the cluster.
+// TestBenchFailsAJobInAnOutage follows the recipe of docs/measuring.md with a harmless change, one that fails, and one that freezes the cluster.
 func TestBenchFailsAJobInAnOutage(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -35,7 +35,10 @@ func TestBenchFailsAJobInAnOutage(t *testing.T) {
 	}
 
 	// On a busy machine, a healthy cluster may miss the limits of speed.
-	out, code := job(strings.NewReplacer("--min-rate 200", "--min-rate 1", "--max-p99 1s", "--max-p99 1m").Replace(recipes[0]), "")
+	lenient := strings.NewReplacer("--min-rate 200", "--min-rate 1", "--max-p99 1s", "--max-p99 1m").Replace(recipes[0])
+	out, code := job(lenient, "exit 7")
+	require.Equal(t, 7, code, out)
+	out, code = job(lenient, "")
 	require.Equal(t, exit.OK, code, out)
 	require.Equal(t, 3, strings.Count(out, "threshold met"), out)
 

@@ -163,7 +163,10 @@ func TestBenchRunOwnsItsKeys(t *testing.T) {
 		require.NoError(t, json.Unmarshal([]byte(d.ok(t, strings.Fields("bench run --keys 50 --workload d --key-prefix new --rate 200 --duration 500ms --seed 1 --json -")...)), &r))
 		inserted += int(r.Kinds["insert"].Latency.Count)
 	}
-	assert.Contains(t, d.ok(t, "bench", "clean", "--key-prefix", "new"), fmt.Sprintf("removed %d keys", 50+inserted), "each run inserts keys of its own")
+	out, code = run("--keys 20 --workload d --key-prefix new --clean")
+	require.Equal(t, exit.OK, code, out)
+	assert.Contains(t, d.ok(t, "bench", "clean", "--key-prefix", "new"), fmt.Sprintf("removed %d keys", 30+inserted),
+		"each run inserts keys of its own, and --clean leaves those of other runs")
 	_, code = run("--keys 1000000")
 	assert.Equal(t, exit.Usage, code, "a key of the application is in the range")
 	assert.Equal(t, "removed 0 keys; kept 1 key with a value that kring bench did not write\n", d.ok(t, "bench", "clean", "--quiet"))

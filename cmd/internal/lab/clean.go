@@ -40,7 +40,7 @@ func newClean() *cobra.Command {
 				keys.Prefix += bench.CounterPrefix
 			}
 			return target.with(cmd, func(ctx context.Context, t bench.Target) error {
-				return benchClean(ctx, t, keys, cmd.OutOrStdout(), quiet)
+				return benchClean(ctx, t, cmd.OutOrStdout(), quiet, keys)
 			})
 		},
 	}
@@ -56,10 +56,14 @@ func newClean() *cobra.Command {
 }
 
 // benchClean removes the keys. It prints a line a second unless quiet is set.
-func benchClean(ctx context.Context, t bench.Target, keys bench.KeyRange, text io.Writer, quiet bool) error {
-	cleaned, err := bench.Clean(ctx, t, keys, progressLines(text, quiet, "clean: %d keys removed\n"))
-	if err != nil {
-		return fmt.Errorf("the clean-up stopped after %s: %w", wording.Plural(int(cleaned.Removed), "key"), err)
+func benchClean(ctx context.Context, t bench.Target, text io.Writer, quiet bool, ranges ...bench.KeyRange) error {
+	var cleaned bench.Cleaned
+	for _, keys := range ranges {
+		one, err := bench.Clean(ctx, t, keys, progressLines(text, quiet, "clean: %d keys removed\n"))
+		cleaned.Removed, cleaned.Foreign = cleaned.Removed+one.Removed, cleaned.Foreign+one.Foreign
+		if err != nil {
+			return fmt.Errorf("the clean-up stopped after %s: %w", wording.Plural(int(cleaned.Removed), "key"), err)
+		}
 	}
 	fmt.Fprintf(text, "removed %s", wording.Plural(int(cleaned.Removed), "key"))
 	if cleaned.Foreign > 0 {

@@ -1,11 +1,11 @@
 package lab
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 
@@ -21,6 +21,10 @@ import (
 const diffHelp = `Compare runs after a change with runs before it, figure by figure: the ratio of the geometric means, and the interval in which
 it lies (Student's, on the logarithms). All intervals hold together with a confidence of 95%. The command exits with 1 if a figure
 is worse by more than --bound and its interval excludes that nothing has changed. So equal sets fail at most once in twenty.
+For a change by half or more, only the variation of the runs before it counts as chance.
+
+The last two rows compare the failures and the longest outage, whatever --bound is. The command exits with 1 if more operations
+fail than chance explains, or if an outage has grown by about a second. An operation that waits that long counts as an outage.
 
 Repeats make the interval: 'kring bench run --repeat 5 --json a.json' keeps five runs in one file, and each side may be
 several files, with commas between. Take repeats of both sides in turns, on one machine that does nothing else. With a single
@@ -95,44 +99,46 @@ func printDiff(w io.Writer, all []bench.Difference, notes []string) error {
 }
 
 func regressions(all []bench.Difference, bound float64) error {
-	var worse []string
+	var ratios, others []string
 	for _, d := range all {
-		if d.Regression {
-			worse = append(worse, d.Figure)
+		switch {
+		case !d.Regression:
+		case d.Ratio == 0: // the bound does not apply
+			others = append(others, fmt.Sprintf("%s rose from %.3g to %.3g", d.Figure, d.A, d.B))
+		default:
+			ratios = append(ratios, d.Figure)
 		}
 	}
-	if len(worse) == 0 {
+	if len(ratios) > 0 {
+		others = append(others, fmt.Sprintf("worse by more than %g%%: %s", 100*bound, strings.Join(ratios, ", ")))
+	}
+	if len(others) == 0 {
 		return nil
 	}
-	return fmt.Errorf("worse by more than %g%%: %s", 100*bound, strings.Join(worse, ", "))
+	return errors.New(strings.Join(others, "; "))
 }
 
-// readResults reads the runs from files. Commas separate the files in paths, and each file may hold several runs.
+// readResults reads the runs from files. Commas separate the files in paths, and each file may hold several runs. Of a scenario, it
+// reads the run of its load.
 func readResults(paths string) (all []*bench.Result, err error) {
 	for path := range strings.SplitSeq(paths, ",") {
-		file, err := os.Open(path)
+		documents, err := readDocuments(path, "kring bench run")
 		if err != nil {
-			return nil, exit.With(exit.Usage, err)
-		}
-		documents := json.NewDecoder(io.LimitReader(file, resultBytes))
-		found := 0
-		for {
-			r := &bench.Result{}
-			err := documents.Decode(r)
-			if errors.Is(err, io.EOF) {
-				break
-			}
-			if err != nil || r.Settings.Workload == "" {
-				return nil, errors.Join(exit.Usagef("%s is no result of kring bench run: %v", path, err), file.Close())
-			}
-			all = append(all, r)
-			found++
-		}
-		if err := file.Close(); err != nil {
 			return nil, err
 		}
-		if found == 0 {
-			return nil, exit.Usagef("%s is empty", path)
+		for _, document := range documents {
+			var r struct {
+				bench.Result
+				OfScenario *bench.Result `json:"result"`
+			}
+			if err := json.Unmarshal(document, &r); err != nil {
+				return nil, exit.Usagef("%s is no result of kring bench run: %v", path, err)
+			}
+			run := cmp.Or(r.OfScenario, &r.Result)
+			if run.Settings.Workload == "" {
+				return nil, exit.Usagef("%s is no result of kring bench run or scenario", path)
+			}
+			all = append(all, run)
 		}
 	}
 	return all, nil

@@ -2,6 +2,7 @@ package lab
 
 import (
 	"bytes"
+	"encoding/json"
 	"flag"
 	"os"
 	"path/filepath"
@@ -35,7 +36,7 @@ func TestReleasedFieldsAndTables(t *testing.T) {
 	for name, r := range map[string]experimentReport{"standard": &experiment.Standard{}, "cost": &experiment.Cost{}, "compare": &experiment.Compare{}} {
 		want, err := os.ReadFile(saved(name + ".json"))
 		require.NoError(t, err)
-		require.NoError(t, readResult(saved(name+".json"), r))
+		require.NoError(t, json.Unmarshal(want, r))
 		var fields, text bytes.Buffer
 		require.NoError(t, r.WriteJSON(&fields))
 		require.JSONEq(t, string(want), fields.String(), name)
@@ -45,7 +46,9 @@ func TestReleasedFieldsAndTables(t *testing.T) {
 	}
 	var r scenarios.Report
 	var text bytes.Buffer
-	require.NoError(t, readResult(saved("scenario.json"), &r))
+	scenario, err := os.ReadFile(saved("scenario.json"))
+	require.NoError(t, err)
+	require.NoError(t, json.Unmarshal(scenario, &r))
 	require.NoError(t, r.Text(&text))
 	requireGolden(t, "scenario-tables.txt", text.String())
 }

@@ -25,7 +25,6 @@ type runKeys struct {
 	text   io.Writer
 
 	notes    []string // about the state of the keys, for the result
-	end      uint64   // number after the last key that earlier runs inserted
 	touched  bool     // the run may have written keys
 	complete bool     // every key of the workload exists
 }
@@ -61,7 +60,7 @@ func (k *runKeys) prepare(ctx context.Context) error {
 		k.notes = append(k.notes, fmt.Sprintf("earlier runs left %s with another size than --value-size %s: --load writes all keys again",
 			wording.Plural(int(survey.OtherSize), "key"), k.mix.Sizes))
 	}
-	k.touched, k.end = true, survey.End
+	k.touched = true
 	if survey.Missing > 0 {
 		fmt.Fprintf(k.text, "loading %s that the workload reads\n", wording.Plural(int(survey.Missing), "key"))
 		loaded, err := survey.Load(ctx, k.target, progressLines(k.text, f.quiet, fmt.Sprintf("load: %%d of %d keys\n", survey.Missing)))
@@ -74,23 +73,28 @@ func (k *runKeys) prepare(ctx context.Context) error {
 	return nil
 }
 
-// finish removes the keys if --clean is given, and otherwise names them.
+// finish removes the keys if --clean is given, and otherwise names them. Further keys of earlier runs and loads are not this run's.
 func (k *runKeys) finish() error {
-	keys := k.mix.Range()
-	keys.Count = max(keys.Count, k.end)
+	ranges := k.mix.OwnRanges()
 	if !k.touched {
 		return nil
 	}
 	if !k.flags.clean {
-		k.flags.target.printLeft(k.text, keys, k.complete && keys.Count == k.mix.Keys.Count)
+		for _, keys := range ranges {
+			k.flags.target.printLeft(k.text, keys, k.complete && keys.First+keys.Count == k.mix.Keys.Count)
+		}
 		return nil
 	}
 	ctx, stop := service.UntilSignal(k.cmd.Context()) // the first signal may have ended the run
 	defer stop()
-	if err := benchClean(ctx, k.target, keys, k.text, k.flags.quiet); err != nil {
-		return errors.Join(err, fmt.Errorf("to remove the remaining keys: %s", k.flags.target.cleanCommand(keys)))
+	err := benchClean(ctx, k.target, k.text, k.flags.quiet, ranges...)
+	if err == nil {
+		return nil
 	}
-	return nil
+	for _, keys := range ranges {
+		err = errors.Join(err, fmt.Errorf("to remove the remaining keys: %s", k.flags.target.cleanCommand(keys)))
+	}
+	return err
 }
 
 // printLeft names the keys that stay in the cluster. all says that every key of the range exists.

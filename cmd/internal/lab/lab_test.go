@@ -138,6 +138,12 @@ func TestBenchDiff(t *testing.T) {
 	assert.Contains(t, out, "1.000")
 	assert.Contains(t, out, "no change seen")
 	assert.Contains(t, out, "3, 3")
+	assert.Regexp(t, `share that failed +0 +0 `, out)
+	assert.Contains(t, out, "its p99 hides stalls")
+	code, out, errs = kring("bench", "report", a)
+	require.Equal(t, exit.OK, code, errs)
+	assert.Equal(t, 3, strings.Count(out, `class="answer"`), "the page has each repeat")
+	assert.Equal(t, 3, strings.Count(out, "its p99 hides stalls"))
 
 	write := func(name string, factor float64) string {
 		file, err := os.Create(filepath.Join(dir, name))

@@ -87,6 +87,8 @@ func TestReleasedResultIsCompared(t *testing.T) {
 	code, out, errs := kring("bench", "diff", saved("run.json"), saved("run.json"))
 	require.Equal(t, exit.OK, code, errs)
 	assert.Contains(t, out, "no change seen")
+	code, _, errs = kring("bench", "diff", saved("scenario.json"), saved("scenario.json"))
+	assert.Equal(t, exit.OK, code, errs)
 	code, _, errs = kring("bench", "diff", saved("sweep.json"), saved("sweep.json"))
 	assert.Equal(t, exit.Usage, code, "a sweep has no figure to compare: %s", errs)
 }

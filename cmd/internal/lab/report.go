@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 
 	"github.com/spf13/cobra"
 
@@ -21,7 +19,8 @@ import (
 
 const reportHelp = `Draw a result that --json wrote as one HTML page: the verdict, throughput and latency over time with the cluster's events,
 latency by percentile, CPU and memory of the members, a scenario's steps and moves, a sweep's knee, or what 'kring bench cost' measured. The page
-holds everything: no script, nothing loaded. --html of these commands writes it at once.`
+holds everything: no script, nothing loaded. --html of these commands writes it at once. If the file has
+several results, as after --repeat, the page lists their verdicts and then draws each.`
 
 func newReport() *cobra.Command {
 	var path string
@@ -31,12 +30,12 @@ func newReport() *cobra.Command {
   kring bench report a.json --html a.html`,
 		Args: cli.Arguments(1, 1, "the file that --json wrote"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			page, err := readPage(args[0])
+			pages, err := readPages(args[0])
 			if err != nil {
 				return err
 			}
 			var b bytes.Buffer
-			if err := page.Write(&b); err != nil {
+			if err := report.WriteAll(&b, pages); err != nil {
 				return exit.Usagef("%s: %w", args[0], err)
 			}
 			files := outputFiles{cmd: cmd}
@@ -59,24 +58,30 @@ func sweepPage(r *bench.SweepResult) report.Document {
 	return report.Document{Title: fmt.Sprintf("How much of workload %s does %s hold?", r.Settings.Workload, r.Target.Name), Sweep: r}
 }
 
-// resultBytes limits the size of a file with results.
-const resultBytes = 1 << 30
-
-// readResult decodes a file that --json wrote into v.
-func readResult(path string, v any) error {
-	file, err := os.Open(path)
+// readPages returns a page for each result in a file.
+func readPages(path string) (pages []report.Document, err error) {
+	documents, err := readDocuments(path, "kring bench")
 	if err != nil {
-		return exit.With(exit.Usage, err)
+		return nil, err
 	}
-	defer file.Close() //nolint:errcheck // only read
-	if err := json.NewDecoder(io.LimitReader(file, resultBytes)).Decode(v); err != nil {
-		return exit.Usagef("%s is no result of kring bench: %v", path, err)
+	for _, document := range documents {
+		page, err := pageOf(path, document)
+		if err != nil {
+			return nil, err
+		}
+		pages = append(pages, page)
 	}
-	return nil
+	return pages, nil
 }
 
-// readPage reads a result and returns its page. It recognizes the kind of result by its fields.
-func readPage(path string) (report.Document, error) {
+// pageOf returns the page of one result from path. It recognizes the kind of result by its fields.
+func pageOf(path string, document []byte) (report.Document, error) {
+	decode := func(v any) error {
+		if err := json.Unmarshal(document, v); err != nil {
+			return exit.Usagef("%s is no result of kring bench: %v", path, err)
+		}
+		return nil
+	}
 	var kind struct {
 		Format  int             `json:"format"`
 		Steps   json.RawMessage `json:"steps"`
@@ -84,7 +89,7 @@ func readPage(path string) (report.Document, error) {
 		Done    json.RawMessage `json:"scenario_steps"`
 		Cost    json.RawMessage `json:"cost_points"`
 	}
-	if err := readResult(path, &kind); err != nil {
+	if err := decode(&kind); err != nil {
 		return report.Document{}, err
 	}
 	switch {
@@ -92,23 +97,23 @@ func readPage(path string) (report.Document, error) {
 		return report.Document{}, exit.Usagef("%s has format %d of kring bench cost, this program reads %d", path, kind.Format, experiment.CostFormat)
 	case kind.Cost != nil:
 		var r experiment.Cost
-		err := readResult(path, &r)
+		err := decode(&r)
 		return r.Page(), err
 	case kind.Format != bench.ResultFormat:
 		return report.Document{}, exit.Usagef("%s has format %d, this program reads %d", path, kind.Format, bench.ResultFormat)
 	case kind.Done != nil:
 		var r scenarios.Report
-		if err := readResult(path, &r); err != nil {
+		if err := decode(&r); err != nil {
 			return report.Document{}, err
 		}
 		return r.Page(), nil
 	case kind.Steps != nil:
 		var r bench.SweepResult
-		err := readResult(path, &r)
+		err := decode(&r)
 		return sweepPage(&r), err
 	case kind.Seconds != nil:
 		var r bench.Result
-		err := readResult(path, &r)
+		err := decode(&r)
 		return runPage(&r), err
 	}
 	return report.Document{}, exit.Usagef("%s is no result of kring bench run, scenario or cost", path)

@@ -21,7 +21,7 @@ const runHelp = `Load a cluster and measure it. The command prints a line a seco
 
 With --rate the loop is open: operations start on a schedule, and latency counts from the time they were meant to start, so
 that a stall of the cluster shows in full (service time, from the real start, is printed beside it). With --closed, each of
-so many workers starts its next operation when the last has ended: that shows the highest throughput, not the latency.
+so many workers starts its next operation when the last has ended: that shows the highest throughput, and its p99 hides stalls.
 
 Workloads, those of one letter as in YCSB, with its zipfian keys unless said otherwise:
   a     half reads, half updates
@@ -127,7 +127,7 @@ func newRun() *cobra.Command {
 	flags.DurationVar(&f.duration, "duration", 10*time.Second, "of the measured part; 0: until interrupted")
 	flags.BoolVar(&f.load, "load", false, "first write every key, whatever it holds (otherwise only missing keys are written)")
 	flags.BoolVar(&f.noLoad, "no-load", false, "neither check nor load the keys: reads of missing keys fail with not_found")
-	flags.BoolVar(&f.clean, "clean", false, "remove the keys after the run")
+	flags.BoolVar(&f.clean, "clean", false, "afterwards remove the keys of --keys, and those that this run has inserted")
 	flags.BoolVar(&f.unverified, "no-verify", false, "do not check the values read")
 	flags.IntVar(&f.repeat, "repeat", 1, "runs, one after the other; --json keeps them all, for kring bench diff")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the summary only")
