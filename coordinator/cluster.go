@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -170,13 +171,16 @@ func (c *Coordinator) nodeInfos(s *state.State, v plan.View, now time.Time) []*k
 	}
 	gossips, started := c.gossipsNow(), c.starts(gossip.RoleNode)
 	following, _ := v.Standbys(s.Table)
+	downs := downSince(s, v, now)
 	out := make([]*kringv1.NodeInfo, 0, len(s.Table.Members))
 	for i := range s.Table.Members {
 		m := &s.Table.Members[i]
+		since, down := downs[m.Node]
 		info := &kringv1.NodeInfo{
-			Member: ringpb.FromMember(m), GossipAlive: gossips(m.Node),
+			Member: ringpb.FromMember(m), Down: &down, GossipAlive: gossips(m.Node),
 			Primaries: primaries[m.Node], Copies: uint32(copies[m.Node]), Joining: uint32(joins[m.Node]),
-			StateSinceUnixMillis: s.MemberSince[m.Node], Suspect: m.State != ring.MemberDown && v.Doubtful(m), Leaving: v[m.Node].Leaving,
+			StateSinceUnixMillis: cmp.Or(since, s.MemberSince[m.Node]),
+			Suspect:              m.State != ring.MemberDown && v.Doubtful(m), Leaving: v[m.Node].Leaving,
 			StartedUnixMillis: started[string(m.Node)], StandingBy: uint32(following[m.Node]),
 		}
 		if b, ok := c.beats.node(m); ok {

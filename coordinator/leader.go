@@ -82,6 +82,7 @@ type leader struct {
 	grouped        *ring.Table // the last partition map whose groups were right
 	weigher        weigh.Weigher
 	stories        stories
+	drainersLooked time.Time // by noteDrainers
 }
 
 // lead does the work of the leader until ctx ends.
@@ -174,7 +175,7 @@ func (l *leader) lookAround(ctx context.Context, now time.Time) {
 		{"mark members", l.markMembers}, {"sideline slow nodes", l.sidelineSlow}, {"weigh partitions", l.weighPartitions},
 		{"group the nodes", l.regroup}, {"pace moves", l.pace}, {"plan moves", l.planMoves}, {"end operations", l.endOperations},
 		{"compare epochs", l.noticeSetBack}, {"note concerns", l.noteConcerns}, {"tell of changes", l.tellChanges},
-		{"step down", l.stepDownIfStarved}} {
+		{"note draining nodes", l.noteDrainers}, {"step down", l.stepDownIfStarved}} {
 		if err := step.do(now); err != nil {
 			l.complain(step.name, err)
 			return

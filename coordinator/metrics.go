@@ -80,15 +80,15 @@ func newMetrics(c *Coordinator) *metrics {
 	m.gauge("table_version", "Version of the partition map.", func() float64 { return float64(c.mapFeed.table().Version) })
 	m.gauge("operations_open", "Operations that have not ended.", func() float64 { return float64(len(c.machine.control().Open)) })
 	m.gauge("heartbeat_age_seconds", "Age of the oldest newest heartbeat among members that are up; only while leading.",
-		func() float64 { return c.beats.oldest(c.mapFeed.table(), time.Now()).Seconds() })
+		func() float64 { return c.beats.oldest(shownTable(c, time.Now()), time.Now()).Seconds() })
 	m.addMoves(c.moves)
 	m.addBackups(c)
 	m.addFence(c)
 	m.sampled = append(m.sampled, &problemMetrics{c})
 	for _, s := range []ring.MemberState{ring.MemberUp, ring.MemberDown, ring.MemberDraining} {
-		o := metricOpts("members", "Storage nodes by state.")
+		o := metricOpts("members", "Storage nodes by state. A draining node that has failed counts as down.")
 		o.ConstLabels = prometheus.Labels{"state": s.String()}
-		m.sampled = append(m.sampled, prometheus.NewGaugeFunc(o, func() float64 { return float64(countState(c.mapFeed.table(), s)) }))
+		m.sampled = append(m.sampled, prometheus.NewGaugeFunc(o, func() float64 { return float64(countState(shownTable(c, time.Now()), s)) }))
 	}
 	return m
 }

@@ -34,6 +34,7 @@ type Cluster struct {
 	Partitions            PartitionCounts `json:"partitions"`
 	Problems              []Problematic   `json:"problems"`
 	NodeProblems          []NodeProblem   `json:"node_problems"`
+	LostZones             []string        `json:"lost_zones,omitempty"` // all their nodes are down
 	Waits                 []Wait          `json:"waits,omitempty"`
 	Concerns              []Concern       `json:"concerns,omitempty"`
 	Detours               []Detour        `json:"detours,omitempty"`
@@ -170,6 +171,7 @@ type Gateway struct {
 	ID                 string `json:"id"`
 	Address            string `json:"address"`
 	HeartbeatMillisAgo uint64 `json:"heartbeat_ms_ago"`
+	Silent             bool   `json:"silent,omitempty"` // it does not respond: see Members.Describe
 
 	Started time.Time `json:"started,omitzero"` // of the process
 
@@ -212,8 +214,9 @@ type Report struct {
 	Started            time.Time `json:"started,omitzero"` // of the process
 	HeartbeatMillisAgo uint64    `json:"heartbeat_ms_ago"`
 	GossipAlive        bool      `json:"gossip_alive"`
-	Suspect            bool      `json:"suspect"` // no heartbeat for too long: may be down
-	Leaving            bool      `json:"leaving"` // stopping
+	Down               *bool     `json:"down,omitempty"` // nil: an older member answers. Use Node.IsDown
+	Suspect            bool      `json:"suspect"`        // no heartbeat for too long: may be down
+	Leaving            bool      `json:"leaving"`        // stopping
 	JoiningCopies      int       `json:"joining_copies"`
 	StandbyCopies      int       `json:"standby_copies,omitempty"` // those of JoiningCopies that follow the log, and could serve at once
 	ClockSkewMillis    int64     `json:"clock_skew_ms"`
@@ -289,7 +292,7 @@ func (m *Members) Open() int {
 	open := 0
 	for i := range m.Nodes {
 		n := &m.Nodes[i]
-		if n.State != "down" && n.Report != nil && n.Report.Load != nil {
+		if !n.IsDown() && n.Report != nil && n.Report.Load != nil {
 			open += n.Report.Load.PartitionsPrimary
 		}
 	}

@@ -6,8 +6,11 @@ import (
 	"strings"
 )
 
-// Describe sets Label, Note and WaitingCopies of each node that has no label. A gateway calls it for its answers, and a client for
-// those of an older gateway. c may be nil. The label is the first of these that applies:
+// silentAfterMillis is the time without a heartbeat after which a gateway counts as not responding.
+const silentAfterMillis = 3000
+
+// Describe sets Label, Note and WaitingCopies of each node that has no label, and Silent of each gateway. A gateway calls it for its
+// answers, and a client for those of an older gateway. c may be nil. The label is the first of these that applies:
 //
 //   - "down"
 //   - "leaving": the node is stopping
@@ -18,16 +21,41 @@ import (
 //   - "draining"
 //   - "up"
 func (m *Members) Describe(c *Cluster) {
+	for i := range m.Gateways {
+		m.Gateways[i].Silent = m.Gateways[i].HeartbeatMillisAgo > silentAfterMillis
+	}
 	for i := range m.Nodes {
 		n := &m.Nodes[i]
 		if n.Label != "" {
 			continue
 		}
 		n.Label, n.Note = n.label(), n.note(c)
-		if n.Report != nil && (n.Label == "down" || n.Label == "full") {
+		if n.Report != nil && CopiesWait(n.Label) {
 			n.WaitingCopies = n.Report.JoiningCopies
 		}
 	}
+}
+
+// IsDown reports whether the node has failed. State does not tell, because a draining node keeps its state.
+func (n *Node) IsDown() bool {
+	switch r := n.Report; {
+	case n.State == "down":
+		return true
+	case r == nil:
+		return false
+	case r.Down != nil:
+		return *r.Down
+	default: // the leader or the gateway is of an older release
+		return n.State == "draining" && r.Suspect && !r.GossipAlive
+	}
+}
+
+// CopiesWait reports whether the joining copies of a node with this label wait. Otherwise they catch up.
+func CopiesWait(label string) bool { return label == "down" || label == "full" }
+
+// Severity orders the labels of nodes and the kinds of their problems. The worst has the highest one, and a node that is well has 0.
+func Severity(label string) int {
+	return slices.Index([]string{"sidelined", "leaving", "full", "suspect", "down"}, label) + 1
 }
 
 func (n *Node) label() string {
@@ -36,7 +64,7 @@ func (n *Node) label() string {
 		r = *n.Report
 	}
 	switch {
-	case n.State == "down", n.State == "draining" && r.Suspect && !r.GossipAlive: // a node that fails while it drains keeps its state
+	case n.IsDown():
 		return "down"
 	case r.Leaving:
 		return "leaving"

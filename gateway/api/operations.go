@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"math"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -115,7 +116,28 @@ type Progress struct {
 	CopiesMoving   int    `json:"copies_moving"`
 	BytesLeft      uint64 `json:"bytes_left"`
 	BytesPerSecond uint64 `json:"bytes_per_second"`
-	EtaMillis      uint64 `json:"eta_ms,omitempty"`
+	EtaMillis      uint64 `json:"eta_ms,omitempty"` // 0 unless the operation runs
+	// Label is the state that every view shows: see Operation.Label.
+	Label string `json:"label,omitempty"`
+}
+
+// The leader begins its message with these words if an operation makes no progress.
+const (
+	waitsPrefix  = "waits: "
+	pausedPrefix = waitsPrefix + "moves are paused"
+)
+
+// Label returns State, with two exceptions for a running operation. It is "paused" if it waits because all moves are paused, and "waits"
+// if it makes no progress for another reason. Message then has the reason.
+func (o *Operation) Label() string {
+	switch {
+	case o.State != "running":
+	case strings.HasPrefix(o.Message, pausedPrefix):
+		return "paused"
+	case strings.HasPrefix(o.Message, waitsPrefix):
+		return "waits"
+	}
+	return o.State
 }
 
 // Operations is the answer of OperationsPath.

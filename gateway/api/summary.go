@@ -32,6 +32,9 @@ func (c *Cluster) Summary() string {
 	add(c.Partitions.Leaderless, "leaderless")
 	add(c.Partitions.Blocked, "blocked")
 	add(c.Partitions.UnderReplicated, "under-replicated")
+	for _, zone := range c.LostZones {
+		parts = append(parts, "zone "+zone+" down")
+	}
 	if down := c.Nodes.Total - c.Nodes.Up; down > 0 {
 		parts = append(parts, fmt.Sprintf("%d of %d nodes down", down, c.Nodes.Total))
 	}

@@ -122,7 +122,7 @@ func (b *Backups) Starts(ctx context.Context) (starts []string, _ error) {
 	var members api.Members
 	err := b.get(ctx, api.MembersPath, &members)
 	for _, n := range members.Nodes {
-		if n.State != "down" && n.Report != nil && !n.Report.Started.IsZero() {
+		if !n.IsDown() && n.Report != nil && !n.Report.Started.IsZero() {
 			starts = append(starts, fmt.Sprintf("%s/%d/%d", n.Store, n.Boot, n.Report.Started.UnixMilli()))
 		}
 	}

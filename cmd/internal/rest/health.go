@@ -14,8 +14,6 @@ import (
 // a healthy node's heartbeats. The partition map lists a node as up for a while after its failure.
 const staleHeartbeat = time.Second
 
-const stateDown = "down"
-
 // Health checks the cluster once. ok is true if every partition serves requests, all copies are in sync or sidelined on
 // live nodes, and the coordinators have a leader. Otherwise missing says what is wrong.
 func (c *Client) Health(ctx context.Context) (ok bool, missing string, err error) {
@@ -75,7 +73,7 @@ func lacks(m *api.Members, partitions int) string {
 		if n.Report == nil || n.Copies+n.Report.StandbyCopies == 0 {
 			continue
 		}
-		if ago := time.Duration(n.Report.HeartbeatMillisAgo) * time.Millisecond; ago > staleHeartbeat || n.State == stateDown {
+		if ago := time.Duration(n.Report.HeartbeatMillisAgo) * time.Millisecond; ago > staleHeartbeat || n.IsDown() {
 			return fmt.Sprintf("node %s was last seen %s ago", n.Node, ago.Round(100*time.Millisecond))
 		}
 	}

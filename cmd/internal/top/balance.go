@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/gateway/api"
@@ -49,10 +48,11 @@ func balanceLine(s *Snapshot, o *Options) line {
 		return append(name, unknown(s.Members.Error)...)
 	}
 	var all []line
+	names := nodeNames(s, o)
 	for _, f := range figures(s) {
 		one := line{{f.name + " ", normal}, {fmt.Sprintf("%.2f", f.ratio), ratioLook(f.ratio)}}
 		if f.node != "" {
-			one = append(one, span{" on " + f.node, normal})
+			one = append(one, span{" on " + names.of(f.node), normal})
 		}
 		all = append(all, one)
 	}
@@ -195,8 +195,8 @@ func heavyKind(h *api.HeavyPartition) string {
 func heavySection(s *Snapshot, o *Options) (section, bool) {
 	kind, partition := &column{title: "HEAVY"}, &column{title: "PARTITION", right: true}
 	load, bytes := &column{title: "LOAD", right: true}, &column{title: "BYTES", right: true}
-	primary, nodes := &column{title: "PRIMARY", most: o.Width / 5}, &column{title: "COPIES ON", most: o.Width / 3}
-	b := s.spread()
+	primary, nodes := &column{title: "PRIMARY"}, &column{title: "COPIES ON"}
+	b, names := s.spread(), nodeNames(s, o)
 	heavy, rank, seen := slices.Clone(b.Heavy), map[uint32]int{}, map[bool]int{}
 	for _, h := range heavy {
 		rank[h.Partition] = seen[h.Hot]
@@ -209,8 +209,8 @@ func heavySection(s *Snapshot, o *Options) (section, bool) {
 		partition.add(strong, strconv.FormatUint(uint64(h.Partition), 10))
 		load.add(normal, output.Rate(h.Load))
 		bytes.add(normal, output.Size(h.Bytes))
-		primary.add(normal, clean(h.Primary))
-		nodes.add(normal, clean(strings.Join(h.Nodes, " ")))
+		primary.addNames(normal, names, "", h.Primary)
+		nodes.addNames(normal, names, " ", h.Nodes...)
 	}
 	head, rows := table(o.Width, []*column{kind, partition, load, bytes, primary, nodes}, []*column{kind, partition, load, bytes, primary})
 	return section{head: head, rows: rows, least: 2, turns: 1}, len(rows) > 0

@@ -78,17 +78,18 @@ func busyName(text, encoded string) string {
 // busySection is shown only while there are requests.
 func busySection(s *Snapshot, o *Options) (section, bool) {
 	kind, name, partition := &column{title: "BUSY"}, &column{title: "NAME", most: o.Width / 3}, &column{title: "PARTITION", right: true}
-	node, bytes := &column{title: "NODE", most: o.Width / 5}, &column{title: "BYTES/S", right: true}
+	node, bytes := &column{title: "NODE"}, &column{title: "BYTES/S", right: true}
 	reads, writes := &column{title: "READS/S", right: true}, &column{title: "WRITES/S", right: true}
+	names := nodeNames(s, o)
 	for _, b := range busiest(s) {
 		number, at := "", ""
 		if b.place != nil {
-			number, at = strconv.FormatUint(uint64(b.place.Partition), 10), clean(b.place.Node)
+			number, at = strconv.FormatUint(uint64(b.place.Partition), 10), b.place.Node
 		}
 		kind.add(normal, b.kind)
 		name.add(strong, b.name)
 		partition.add(normal, number)
-		node.add(normal, at)
+		node.addNames(normal, names, "", at)
 		reads.add(normal, output.Rate(b.ReadsPerSecond))
 		writes.add(normal, output.Rate(b.WritesPerSecond))
 		bytes.add(normal, output.Size(uint64(b.BytesPerSecond)))

@@ -3,7 +3,6 @@ package top
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/gateway/api"
@@ -97,9 +96,6 @@ func countText(c api.Count) string {
 	return fmt.Sprintf("%d of %d", c.Up, max(c.Total, int(c.Expected)))
 }
 
-// silentAfter is the time without a heartbeat after which a gateway counts as not responding.
-const silentAfter = 3 * time.Second
-
 // silentMembers names the coordinators and gateways that do not respond.
 func silentMembers(s *Snapshot) line {
 	m := s.Members.Value
@@ -113,7 +109,7 @@ func silentMembers(s *Snapshot) line {
 		}
 	}
 	for i := range m.Gateways {
-		if g := &m.Gateways[i]; g.HeartbeatMillisAgo > uint64(silentAfter.Milliseconds()) {
+		if g := &m.Gateways[i]; g.Silent {
 			silent = append(silent, clean(g.ID))
 		}
 	}

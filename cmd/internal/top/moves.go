@@ -42,7 +42,7 @@ func operationSection(s *Snapshot, o *Options) (section, bool) {
 	if len(operations) == 0 {
 		return section{}, false
 	}
-	head, rows := table(o.Width, operationColumns(s, operations)...)
+	head, rows := table(o.Width, operationColumns(s, operations, nodeNames(s, o))...)
 	ended := len(operations) - going
 	for i := len(rows) - 1; i >= 0; i-- {
 		message := say(warn, clean(operations[i].Message))
@@ -59,18 +59,19 @@ func operationSection(s *Snapshot, o *Options) (section, bool) {
 	}}, true
 }
 
-var operationLooks = map[string]style{"running": accent, "paused": warn, "done": good, "failed": bad, "canceled": warn}
+var operationLooks = map[string]style{"running": accent, "paused": warn, "waits": warn, "done": good, "failed": bad, "canceled": warn}
 
-func operationColumns(s *Snapshot, operations []api.Operation) [][]*column {
-	id, what := &column{title: "OPERATION", right: true}, &column{title: "", most: 32}
+func operationColumns(s *Snapshot, operations []api.Operation, names shortNames) [][]*column {
+	id, what := &column{title: "OPERATION", right: true}, &column{title: ""}
 	state, bar := &column{title: "STATE"}, &column{bars: []gauge{}}
 	done, left := &column{title: "", right: true}, &column{title: "COPIES LEFT", right: true}
 	size, speed, time := &column{title: "LEFT", right: true}, &column{title: "RATE", right: true}, &column{title: "ETA", right: true}
 	for i := range operations {
 		op := &operations[i]
-		look := operationLooks[op.State]
+		look := operationLooks[op.Label()]
 		id.add(strong, strconv.FormatUint(op.ID, 10))
-		what.add(strong, clean(describe(op)))
+		what.add(strong, clean(describe(op, names)))
+		what.whole = append(what.whole, span{clean(describe(op, nil)), strong})
 		bar.bars = append(bar.bars, gauge{share: op.Fraction(), style: look})
 		done.add(normal, fmt.Sprintf("%d%%", op.Percent()))
 		if op.Ended != nil || op.Progress == nil {
@@ -85,7 +86,7 @@ func operationColumns(s *Snapshot, operations []api.Operation) [][]*column {
 			continue
 		}
 		p := op.Progress
-		state.add(look, clean(op.State))
+		state.add(look, clean(op.Label()))
 		left.add(normal, fmt.Sprintf("%d of %d", p.CopiesLeft, op.CopiesTotal))
 		size.add(normal, output.Size(p.BytesLeft))
 		speed.add(normal, output.Size(p.BytesPerSecond)+"/s")
@@ -110,28 +111,32 @@ func operationColumns(s *Snapshot, operations []api.Operation) [][]*column {
 const namesWidth = 16
 
 // describe names an operation in as few words as possible.
-func describe(op *api.Operation) string {
+func describe(op *api.Operation, names shortNames) string {
+	node := names.of(op.Node)
 	switch op.Kind {
 	case "replace":
-		return "replace " + op.Node + " → " + op.By
+		return "replace " + node + " → " + names.of(op.By)
 	case "set_weight":
-		return fmt.Sprintf("weight %s %d", op.Node, op.Weight)
+		return fmt.Sprintf("weight %s %d", node, op.Weight)
 	case "set_zone":
 		switch {
 		case op.None:
-			return "zone " + op.Node + " none"
+			return "zone " + node + " none"
 		case op.Zone == "":
-			return "zone " + op.Node + " default"
+			return "zone " + node + " default"
 		}
-		return "zone " + op.Node + " " + op.Zone
+		return "zone " + node + " " + op.Zone
 	case "set_replication":
 		return fmt.Sprintf("replicas %d", op.Replicas)
 	case "set_groups":
 		return fmt.Sprintf("groups %d", op.GroupSize)
 	}
-	nodes := op.Subjects()
-	if named := strings.Join(nodes, " "); len(nodes) < 2 || width(named) <= namesWidth {
-		return op.Kind + " " + named
+	var nodes []string
+	for _, name := range op.Subjects() {
+		nodes = append(nodes, names.of(name))
+	}
+	if len(nodes) < 2 || width(strings.Join(op.Subjects(), " ")) <= namesWidth {
+		return op.Kind + " " + strings.Join(nodes, " ")
 	}
 	return op.Kind + " " + wording.Plural(len(nodes), "node")
 }
@@ -146,21 +151,21 @@ func moveSection(s *Snapshot, o *Options) (section, bool) {
 	slices.SortStableFunc(transfers, func(a, b api.Transfer) int {
 		return cmp.Or(cmp.Compare(oneIf(a.Phase == "waits"), oneIf(b.Phase == "waits")), cmp.Compare(a.Partition, b.Partition))
 	})
-	head, rows := table(o.Width, transferColumns(transfers, o)...)
+	head, rows := table(o.Width, transferColumns(transfers, nodeNames(s, o))...)
 	return section{head: head, rows: rows, least: 2, turns: 1, more: func(n int) line {
 		return say(faint, fmt.Sprintf("… %d more", n))
 	}}, true
 }
 
-func transferColumns(transfers []api.Transfer, o *Options) [][]*column {
-	partition, way := &column{title: "MOVE", right: true}, &column{title: "FROM → TO", most: max(16, o.Width/4)}
+func transferColumns(transfers []api.Transfer, names shortNames) [][]*column {
+	partition, way := &column{title: "MOVE", right: true}, &column{title: "FROM → TO"}
 	reason, phase := &column{title: "FOR"}, &column{title: "PHASE"}
 	bar, done := &column{bars: []gauge{}}, &column{title: "", right: true}
 	size, speed, time := &column{title: "SIZE", right: true}, &column{title: "RATE", right: true}, &column{title: "ETA", right: true}
 	for i := range transfers {
 		t := &transfers[i]
 		partition.add(strong, strconv.FormatUint(uint64(t.Partition), 10))
-		way.add(normal, clean(t.From)+" → "+clean(t.To))
+		way.addNames(normal, names, " → ", t.From, t.To)
 		reason.add(normal, clean(t.Reason))
 		look := accent
 		if t.Phase == "waits" {

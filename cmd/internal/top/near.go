@@ -13,7 +13,7 @@ func nearSection(s *Snapshot, o *Options) (section, bool) {
 	if s.Members.Value == nil {
 		return section{}, false
 	}
-	zone, near := &column{title: "ZONE", most: o.Width / 4}, &column{title: "NEAR", right: true}
+	zone, near := &column{title: "ZONE"}, &column{title: "NEAR", right: true}
 	reasons := &column{title: "OTHER READS", most: o.Width / 2}
 	for _, r := range s.Members.Value.NearReads() {
 		zone.add(strong, clean(r.Zone))

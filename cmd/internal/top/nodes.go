@@ -13,9 +13,9 @@ import (
 
 // Ranks of nodes in the list.
 const (
-	rankIll = iota
+	rankCalm = iota
 	rankChanges
-	rankCalm
+	rankErrors // and above it the nodes that are ill, by their severity
 )
 
 // leastNodeRows is the most rows that nodes which need attention take from the later sections.
@@ -30,10 +30,10 @@ func nodeSection(s *Snapshot, o *Options) (section, bool) {
 	ranks, notable := ranksOf(s), 0
 	nodes := slices.Clone(m.Nodes)
 	slices.SortFunc(nodes, func(a, b api.Node) int {
-		return cmp.Or(cmp.Compare(ranks[a.Node], ranks[b.Node]), natural(a.Node, b.Node))
+		return cmp.Or(cmp.Compare(ranks[b.Node], ranks[a.Node]), natural(a.Node, b.Node))
 	})
 	for i := range nodes {
-		notable += oneIf(ranks[nodes[i].Node] < rankCalm)
+		notable += oneIf(ranks[nodes[i].Node] > rankCalm)
 	}
 	head, rows := table(o.Width, nodeColumns(s, nodes, o)...)
 	return section{head: head, rows: rows, least: max(3, min(notable+1, leastNodeRows, o.Height/3)), turns: 4, more: func(n int) line {
@@ -51,8 +51,10 @@ func ranksOf(s *Snapshot) map[string]int {
 	ranks := map[string]int{}
 	for i := range s.Members.Value.Nodes {
 		switch n := &s.Members.Value.Nodes[i]; {
-		case !slices.Contains([]string{"up", "draining", "drained"}, n.Label), n.Report != nil && n.Report.Load != nil && n.Report.Load.ErrorsPerSecond > 0:
-			ranks[n.Node] = rankIll
+		case api.Severity(n.Label) > 0:
+			ranks[n.Node] = rankErrors + api.Severity(n.Label)
+		case n.Report != nil && n.Report.Load != nil && n.Report.Load.ErrorsPerSecond > 0:
+			ranks[n.Node] = rankErrors
 		case n.Label != "up" || changes[n.Node]:
 			ranks[n.Node] = rankChanges
 		default:
@@ -101,7 +103,7 @@ type nodeTable struct {
 func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 	number := func(title string) *column { return &column{title: title, right: true} }
 	t := &nodeTable{
-		node: &column{title: "NODE", most: max(8, o.Width/5)}, state: &column{title: "STATE"}, zone: &column{title: "ZONE", most: max(6, o.Width/6)},
+		node: &column{title: "NODE"}, state: &column{title: "STATE"}, zone: &column{title: "ZONE"},
 		group: number("GROUP"), weight: number("WEIGHT"), moves: number("MOVES"),
 		copies: number("COPIES"), copyBar: &column{bars: []gauge{}},
 		primaries: number("LEADS"), primaryBar: &column{bars: []gauge{}}, note: &column{title: "NOTE"},
@@ -109,12 +111,16 @@ func newNodeTable(s *Snapshot, nodes []api.Node, o *Options) *nodeTable {
 		latency: number("P99"), failed: number("ERRORS/S"),
 	}
 	to, from := transfersOf(s.Rebalance.Value)
-	bars := newNodeBars(s, nodes)
+	var zones []string
+	for i := range nodes {
+		zones = append(zones, nodes[i].Zone)
+	}
+	bars, names, zoneNames := newNodeBars(s, nodes), nodeNames(s, o), shorten(zones, nameCells(o))
 	for i := range nodes {
 		n := &nodes[i]
-		t.node.add(strong, clean(n.Node))
+		t.node.addNames(strong, names, "", n.Node)
 		t.state.add(stateLooks[n.Label], clean(n.Label))
-		t.zone.add(normal, clean(n.Zone))
+		t.zone.addNames(normal, zoneNames, "", n.Zone)
 		t.group.add(normal, output.Group(n.Group))
 		t.weight.add(normal, strconv.FormatUint(uint64(n.Weight), 10))
 		t.copies.add(normal, copiesText(n))

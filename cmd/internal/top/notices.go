@@ -15,17 +15,9 @@ type notice struct {
 	look             style
 }
 
-// notices returns whether the cluster refuses writes, what partitions wait for, and the concerns, with the problems first.
+// notices returns the worst first: what partitions wait for, the problems, whether the cluster refuses writes, and the warnings.
 func notices(s *Snapshot) (all []notice) {
 	c := s.Cluster.Value
-	switch standby := c.Standby; {
-	case standby != nil && !standby.Moment.IsZero():
-		all = append(all, notice{"standby", "standby", output.Span(max(s.Now.Sub(standby.Moment), 0)) + " behind, read-only", accent})
-	case standby != nil:
-		all = append(all, notice{"standby", "standby", "loading, read-only", accent})
-	case c.ReadOnly:
-		all = append(all, notice{"writes", "read-only", "refused: the cluster is read-only", warn})
-	}
 	for _, w := range c.Waits {
 		all = append(all, notice{"waiting", "not_serving", clean(w.Reason), bad})
 	}
@@ -37,6 +29,14 @@ func notices(s *Snapshot) (all []notice) {
 		case one.Kind != string(concern.ReadOnly) || !c.ReadOnly:
 			warnings = append(warnings, notice{"warning", clean(one.Kind), clean(one.Reason), warn})
 		}
+	}
+	switch standby := c.Standby; {
+	case standby != nil && !standby.Moment.IsZero():
+		all = append(all, notice{"standby", "standby", output.Span(max(s.Now.Sub(standby.Moment), 0)) + " behind, read-only", accent})
+	case standby != nil:
+		all = append(all, notice{"standby", "standby", "loading, read-only", accent})
+	case c.ReadOnly:
+		all = append(all, notice{"writes", "read-only", "refused: the cluster is read-only", warn})
 	}
 	return append(all, warnings...)
 }

@@ -49,8 +49,8 @@ func Plain(s *Snapshot, after uint64) string {
 	if r := s.Rebalance.Value; r == nil || s.Rebalance.Error != "" {
 		add("moves not known: %s", clean(s.Rebalance.Error))
 	} else {
-		add("clients req/s %s p50 %s p99 %s", output.Rate(r.Clients.RequestsPerSecond), output.Latency(r.Clients.P50Micros),
-			output.Latency(r.Clients.P99Micros))
+		add("clients req/s %s p50 %s p99 %s%s", output.Rate(r.Clients.RequestsPerSecond), output.Latency(r.Clients.P50Micros),
+			output.Latency(r.Clients.P99Micros), plainErrors(r.Clients.ErrorsPerSecond))
 		left := max(r.MovesLeft, len(r.Transfers))
 		add("moves %d left %d now %s left %s/s%s%s", left, len(r.Transfers), output.Size(r.BytesLeft),
 			output.Size(r.BytesPerSecond), plainGuard(s), plainETA(r.EtaMillis))
@@ -61,7 +61,7 @@ func Plain(s *Snapshot, after uint64) string {
 	if s.Operations.Error == "" {
 		for _, op := range s.changes() {
 			if p := op.Progress; op.Ended == nil && p != nil {
-				text := fmt.Sprintf("operation %d %s %s %d%% %d of %d copies left%s", op.ID, strings.ReplaceAll(clean(describe(&op)), "→", "by"),
+				text := fmt.Sprintf("operation %d %s %s %d%% %d of %d copies left%s", op.ID, strings.ReplaceAll(clean(describe(&op, nil)), "→", "by"),
 					clean(op.State), op.Percent(), p.CopiesLeft, op.CopiesTotal, plainETA(p.EtaMillis))
 				if op.Message != "" {
 					text += " " + clean(op.Message)
@@ -100,9 +100,7 @@ func plainNode(n *api.Node) string {
 		if l.P99Micros > 0 {
 			text += " p99 " + output.Latency(l.P99Micros)
 		}
-		if l.ErrorsPerSecond > 0 {
-			text += " errors/s " + errorsText(l.ErrorsPerSecond)
-		}
+		text += plainErrors(l.ErrorsPerSecond)
 	}
 	if a := n.Amounts; a != nil {
 		text += fmt.Sprintf(" bytes %s of %s load %s of %s", output.Size(a.Bytes), output.Size(a.BytesShare), output.Rate(a.Load), output.Rate(a.LoadShare))
@@ -154,6 +152,13 @@ func plainGuard(s *Snapshot) string {
 		return text + " guard off"
 	}
 	return text + " guard " + output.Percent(r.GuardShare)
+}
+
+func plainErrors(perSecond float64) string {
+	if perSecond == 0 {
+		return ""
+	}
+	return " errors/s " + errorsText(perSecond)
 }
 
 func plainETA(millis uint64) string {

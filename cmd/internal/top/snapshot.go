@@ -75,7 +75,7 @@ func (s *Snapshot) described() *Snapshot {
 		return s
 	}
 	out, members := *s, *s.Members.Value
-	members.Nodes = slices.Clone(members.Nodes)
+	members.Nodes, members.Gateways = slices.Clone(members.Nodes), slices.Clone(members.Gateways)
 	members.Describe(s.Cluster.Value)
 	out.Members.Value = &members
 	return &out

@@ -16,8 +16,9 @@ const (
 type column struct {
 	title string
 	cells []span
-	right bool // aligned right, for numbers
-	most  int  // widest, in cells; 0: no limit
+	whole []span // replace cells with shortened names, if the table has room
+	right bool   // aligned right, for numbers
+	most  int    // widest, in cells; 0: no limit
 	bars  []gauge
 }
 
@@ -74,8 +75,8 @@ func tableWidth(columns []*column) int {
 	return total
 }
 
-// table lays out the first set of columns that fits into cells, or the last set if none fits. Bars share the remaining
-// room.
+// table lays out the first set of columns that fits into cells, or the last set if none fits. Names take the remaining
+// room, and then the bars.
 func table(cells int, sets ...[]*column) (head line, rows []line) {
 	columns := sets[len(sets)-1]
 	for _, set := range sets {
@@ -86,6 +87,12 @@ func table(cells int, sets ...[]*column) (head line, rows []line) {
 	}
 	bars, count := 0, 0
 	for _, c := range columns {
+		if short := c.cells; c.whole != nil {
+			c.cells = c.whole
+			if tableWidth(columns) > cells {
+				c.cells = short
+			}
+		}
 		if c.bars != nil {
 			bars++
 		}

@@ -60,7 +60,7 @@ func sumUp(joins []*api.Operation) {
 	slices.SortFunc(c.Nodes, func(a, b string) int { return cmp.Or(len(a)-len(b), cmp.Compare(a, b)) }) // n9 before n10
 	if c.Progress != nil {
 		c.Ended, c.Minimum = nil, nil
-		c.Progress.Percent = first.Whole().Percent()
+		describeProgress(first.Whole())
 	} else {
 		c.Operations = all
 	}

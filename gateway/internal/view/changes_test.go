@@ -32,7 +32,7 @@ func TestNodesThatJoinTogetherAreOneChange(t *testing.T) {
 	require.Equal(t, "running", changes[0].State)
 	require.Nil(t, changes[0].Ended)
 	require.Equal(t, 32, changes[0].CopiesTotal)
-	require.Equal(t, &api.Progress{Percent: 75, CopiesLeft: 8, EtaMillis: 4}, changes[0].Progress)
+	require.Equal(t, &api.Progress{Percent: 75, CopiesLeft: 8, EtaMillis: 4, Label: "running"}, changes[0].Progress)
 	require.Equal(t, 12, changes[1].CopiesTotal, "the final report has what has moved")
 
 	part, found := WithChange(all, 4)
@@ -65,5 +65,16 @@ func TestLabelsOfNodes(t *testing.T) {
 		n := Described(&kringv1.GetClusterResponse{Nodes: []*kringv1.NodeInfo{test.node}}, nil).Nodes[0]
 		require.Equal(t, test.label, n.Label, test.node)
 		require.Equal(t, test.waiting, n.WaitingCopies, test.node)
+	}
+}
+
+func TestAChangeThatWaitsHasNoRemainingTime(t *testing.T) {
+	for message, want := range map[string]string{"": "running", "waits: n3 is down": "waits", "waits: moves are paused (kring rebalance resume)": "paused"} {
+		second, first := join(2, "n5", 1000, 0), join(1, "n4", 1000, 0)
+		first.EtaMillis, second.EtaMillis, second.CopiesLeft, second.Operation.Message = 5000, 7000, 3, message
+		all := Operations(&kringv1.ListOperationsResponse{Operations: []*kringv1.OperationProgress{second, first}})
+		for _, op := range []api.Operation{all.Operations[0], all.Changes()[0]} {
+			require.Equal(t, []any{want, want, want == "running"}, []any{op.Label(), op.Progress.Label, op.Progress.EtaMillis > 0})
+		}
 	}
 }

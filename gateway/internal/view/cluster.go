@@ -3,6 +3,7 @@ package view
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -62,51 +63,52 @@ func TableJSON(t *ring.Table) ([]byte, error) {
 	return append(body, '\n'), err
 }
 
-// nodeProblemKind returns the worst problem of a node, or "" if it has none.
-func nodeProblemKind(n *kringv1.NodeInfo) string {
-	switch {
-	case n.GetMember().GetState() == kringv1.MemberState_MEMBER_STATE_DOWN:
-		return "down"
-	case n.GetLeaving():
-		return "leaving"
-	case n.GetSuspect():
-		return "suspect"
-	case n.GetMember().GetFull():
-		return "full"
-	case n.GetMember().GetSidelined():
-		return "sidelined"
-	case n.GetJoining() > 0:
-		return "joining"
-	}
-	return ""
-}
-
 // countNodes counts the nodes and lists those with problems. holdersAway is the number of nodes with copies that are
 // down, leaving, suspect, full or sidelined. Such a node without copies does no harm.
-func countNodes(v *api.Cluster, nodes []*kringv1.NodeInfo) (holdersAway int) {
+func countNodes(v *api.Cluster, nodes []api.Node) (holdersAway int) {
 	joining := 0
-	for _, n := range nodes {
-		kind := nodeProblemKind(n)
-		if !n.GetMember().GetFull() { // its joiners wait for space
-			joining += int(n.GetJoining() - n.GetStandingBy())
+	for i := range nodes {
+		n, r := &nodes[i], nodes[i].Report
+		if n.Standing != ring.StandingFull.String() { // its joiners wait for space
+			joining += r.JoiningCopies - r.StandbyCopies
 		}
-		if kind != "down" {
+		if !n.IsDown() {
 			v.Nodes.Up++
 		}
-		if kind == "" {
+		kind := n.Label
+		switch ill := api.Severity(kind) > 0; {
+		case !ill && r.JoiningCopies == 0:
 			continue
-		}
-		if kind != "joining" && n.GetCopies()+n.GetJoining() > 0 {
+		case !ill:
+			kind = "joining"
+		case n.Copies+r.JoiningCopies > 0:
 			holdersAway++
 		}
 		v.NodeProblems = append(v.NodeProblems, api.NodeProblem{
-			Node: n.GetMember().GetNodeId(), Kind: kind, StateSince: time.UnixMilli(n.GetStateSinceUnixMillis()).UTC(),
-			HeartbeatMillisAgo: n.GetLastHeartbeatMillisAgo(), Copies: int(n.GetCopies()), JoiningCopies: int(n.GetJoining()),
-			StandbyCopies: int(n.GetStandingBy()),
+			Node: n.Node, Kind: kind, StateSince: r.StateSince, HeartbeatMillisAgo: r.HeartbeatMillisAgo, Copies: n.Copies,
+			JoiningCopies: r.JoiningCopies, StandbyCopies: r.StandbyCopies,
 		})
 	}
 	v.Partitions.JoiningCopies = &joining
 	return holdersAway
+}
+
+// lostZones returns the zones whose nodes are all down, sorted. If no node is up, the failure is not that of a zone.
+func lostZones(nodes []api.Node) (lost []string) {
+	up := map[string]bool{}
+	for i := range nodes {
+		zone, _ := ring.SplitZone(nodes[i].Zone)
+		up[zone] = up[zone] || !nodes[i].IsDown()
+	}
+	for _, zone := range slices.Sorted(maps.Keys(up)) {
+		if !up[zone] {
+			lost = append(lost, zone)
+		}
+	}
+	if len(lost) == len(up) {
+		return nil
+	}
+	return slices.DeleteFunc(lost, func(zone string) bool { return zone == "" })
 }
 
 // countProblems counts and lists the problems of partitions. notServing is the number of problems that stop a partition
@@ -190,7 +192,9 @@ func Cluster(c *kringv1.GetClusterResponse) api.Cluster {
 		}
 	}
 	explain(&v, c)
-	holdersAway := countNodes(&v, c.GetNodes())
+	nodes := Described(c, nil).Nodes
+	holdersAway := countNodes(&v, nodes)
+	v.LostZones = lostZones(nodes)
 	v.Health = healthOf(&v, countProblems(&v, c.GetProblems()), holdersAway)
 	// Without a leader, one coordinator answers from memory, and a restart may have erased that. If it still knows how
 	// many coordinators it expects, the cluster is forming. Otherwise the health is unknown.

@@ -71,10 +71,10 @@ func addNode(v *api.Copies, table *ring.Table, answer client.NodeCopies) {
 	v.Nodes = append(v.Nodes, node)
 }
 
-// idle reports whether node is down and holds no copy by the partition map. An audit is complete without such a node,
-// because data that is left on its disk no longer counts.
+// idle reports whether node is down or draining, and holds no copy by the partition map. An audit is complete without such a node,
+// because data that is left on its disk no longer counts. The map does not say whether a draining node still runs.
 func idle(table *ring.Table, node ring.NodeID) bool {
-	if m := table.Member(node); m == nil || m.State != ring.MemberDown {
+	if m := table.Member(node); m == nil || m.State == ring.MemberUp {
 		return false
 	}
 	for i := range table.Partitions {

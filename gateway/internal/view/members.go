@@ -58,9 +58,12 @@ func viewNode(n *kringv1.NodeInfo) api.Node {
 			StateSince:         time.UnixMilli(n.GetStateSinceUnixMillis()).UTC(),
 			Started:            timeOf(n.GetStartedUnixMillis()),
 			HeartbeatMillisAgo: n.GetLastHeartbeatMillisAgo(), GossipAlive: n.GetGossipAlive(),
-			Suspect: n.GetSuspect(), Leaving: n.GetLeaving(), JoiningCopies: int(n.GetJoining()), StandbyCopies: int(n.GetStandingBy()),
+			Down: n.Down, Suspect: n.GetSuspect(), Leaving: n.GetLeaving(), JoiningCopies: int(n.GetJoining()), StandbyCopies: int(n.GetStandingBy()),
 			ClockSkewMillis: n.GetClockSkewMillis(), TableVersion: n.GetTableVersion(),
 		},
+	}
+	if v.IsDown() {
+		v.Standing = ring.StandingFailed.String()
 	}
 	if l := n.GetLoad(); l != nil {
 		v.Report.Load = &api.Load{

@@ -45,7 +45,7 @@ func viewNodeCheck(node ring.NodeID, s *kringv1.CheckState) api.NodeCheck {
 func viewChecked(nodes []*kringv1.NodeInfo) *api.Checked {
 	var v *api.Checked
 	for _, n := range nodes {
-		if n.GetLoad() == nil || n.GetCopies() == 0 || ring.MemberState(n.GetMember().GetState()) == ring.MemberDown {
+		if node := viewNode(n); n.GetLoad() == nil || n.GetCopies() == 0 || node.IsDown() {
 			continue
 		}
 		v = cmp.Or(v, &api.Checked{})

@@ -83,9 +83,19 @@ func Progress(p *kringv1.OperationProgress) api.Operation {
 	v := Operation(p.GetOperation())
 	if p.GetOperation().GetEndedUnixMillis() == 0 {
 		v.Progress = &api.Progress{CopiesLeft: int(p.GetCopiesLeft()), CopiesMoving: int(p.GetCopiesMoving()), BytesLeft: p.GetBytesLeft(), BytesPerSecond: p.GetBytesPerSecond(), EtaMillis: p.GetEtaMillis()}
-		v.Progress.Percent = v.Percent()
+		describeProgress(&v)
 	}
 	return v
+}
+
+// describeProgress completes the progress of an open operation. One that waits has no remaining time, whatever a part of it or an older
+// leader estimates.
+func describeProgress(op *api.Operation) {
+	p := op.Progress
+	p.Percent, p.Label = op.Percent(), op.Label()
+	if p.Label != "running" {
+		p.EtaMillis = 0
+	}
 }
 
 func Operations(r *kringv1.ListOperationsResponse) api.Operations {

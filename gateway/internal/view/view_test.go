@@ -1,6 +1,7 @@
 package view
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -37,4 +38,36 @@ func TestClusterNamesClashes(t *testing.T) {
 		{Member: "node n1", Address: "10.0.0.1:7202", Others: []string{"10.0.0.9:7202"}},
 	}})
 	require.Equal(t, []api.Clash{{Member: "node n1", Address: "10.0.0.1:7202", Others: []string{"10.0.0.9:7202"}}}, v.Clashes)
+}
+
+func TestAllAnswersAgreeOnWhoIsDown(t *testing.T) {
+	draining := &kringv1.Member{NodeId: "n1", State: kringv1.MemberState_MEMBER_STATE_DRAINING}
+	for want, nodes := range map[string][]*kringv1.NodeInfo{
+		"down":     {{Down: new(true), Suspect: true, GossipAlive: true}, {Suspect: true}}, // the second leader is of an older release
+		"suspect":  {{Down: new(false), Suspect: true}, {Suspect: true, GossipAlive: true}},
+		"draining": {{Down: new(false), GossipAlive: true}},
+	} {
+		for _, n := range nodes {
+			n.Member, n.Copies = draining, 1
+			response := &kringv1.GetClusterResponse{Nodes: []*kringv1.NodeInfo{n}}
+			c, node, kind := Cluster(response), Described(response, nil).Nodes[0], "draining"
+			for _, p := range c.NodeProblems {
+				kind = p.Kind
+			}
+			require.Equal(t, []any{want, want, want == "down", "draining"}, []any{node.Label, kind, c.Nodes.Up == 0, node.State})
+		}
+	}
+}
+
+func TestALostZoneIsNamed(t *testing.T) {
+	zones := []string{"a/machine=1", "a/machine=2", "b", "machine=4"}
+	for down, want := range map[string][]string{"1100": {"a"}, "1110": {"a", "b"}, "1000": nil, "0001": nil, "1111": nil} {
+		response := &kringv1.GetClusterResponse{Formed: true}
+		for i, zone := range zones {
+			response.Nodes = append(response.Nodes, &kringv1.NodeInfo{Member: &kringv1.Member{Zone: zone}, Down: new(down[i] == '1')})
+		}
+		c := Cluster(response)
+		require.ElementsMatch(t, want, c.LostZones, down)
+		require.Equal(t, want != nil, strings.Contains(c.Summary(), "zone a down"), c.Summary())
+	}
 }

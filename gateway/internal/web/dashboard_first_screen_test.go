@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -24,18 +25,21 @@ type scene struct {
 	size          int
 	what          string
 	zones, groups bool
+	prefix        string  // of the names of nodes; empty: "n"
+	errors        float64 // a second
 
 	subjects []string // the last nodes, so that no order by name shows them
 	balance  []*kringv1.NodeBalance
 }
 
 func (s *scene) String() string {
-	return fmt.Sprintf("%d-%s%s%s", s.size, s.what, map[bool]string{true: "-zones"}[s.zones], map[bool]string{true: "-groups"}[s.groups])
+	return s.prefix + fmt.Sprintf("%d-%s%s%s", s.size, s.what, map[bool]string{true: "-zones"}[s.zones], map[bool]string{true: "-groups"}[s.groups])
 }
 
 func (s *scene) GetRebalance(ctx context.Context) (*kringv1.GetRebalanceResponse, error) {
 	r, err := s.fixedControl.GetRebalance(ctx)
 	r.MovesLeft, r.BytesLeft, r.EtaMillis, r.Nodes = 49, 490<<20, 95000, s.balance
+	r.Clients.ErrorsPerSecond = s.errors
 	return r, err
 }
 
@@ -53,7 +57,7 @@ func (s *scene) ListOperations(context.Context, *kringv1.ListOperationsRequest) 
 func (s *scene) layOut(t *testing.T) *ring.Table {
 	table := &ring.Table{Version: 42, Settings: ring.Settings{ClusterID: "k-test", Partitions: 1024, Replicas: 3, MinInSync: 2}}
 	for i := range s.size {
-		m := ring.Member{Node: ring.NodeID(fmt.Sprint("n", i+1)), Store: ring.StoreID(i + 1), Boot: 1, Weight: 100, State: ring.MemberUp}
+		m := ring.Member{Node: ring.NodeID(fmt.Sprint(cmp.Or(s.prefix, "n"), i+1)), Store: ring.StoreID(i + 1), Boot: 1, Weight: 100, State: ring.MemberUp}
 		if s.zones {
 			m.Zone = "eu-central-1" + "abc"[i%3:i%3+1]
 		}

@@ -2090,6 +2090,7 @@ type NodeInfo struct {
 	Leaving                bool                   `protobuf:"varint,11,opt,name=leaving,proto3" json:"leaving,omitempty"`                                                // stops in good order
 	Joining                uint32                 `protobuf:"varint,12,opt,name=joining,proto3" json:"joining,omitempty"`                                                // copies that catch up or are sidelined, by the table
 	StandingBy             uint32                 `protobuf:"varint,14,opt,name=standing_by,json=standingBy,proto3" json:"standing_by,omitempty"`                        // those of joining that are sidelined copies, and follow the log closely
+	Down                   *bool                  `protobuf:"varint,15,opt,name=down,proto3,oneof" json:"down,omitempty"`                                                // it has failed, whether or not it drains; then state_since_unix_millis says when. Absent: an older leader
 	StartedUnixMillis      int64                  `protobuf:"varint,13,opt,name=started_unix_millis,json=startedUnixMillis,proto3" json:"started_unix_millis,omitempty"` // of the process, by its own clock; 0: not known
 	NewestLevel            uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                     // as in RegisterRequest
 	unknownFields          protoimpl.UnknownFields
@@ -2215,6 +2216,13 @@ func (x *NodeInfo) GetStandingBy() uint32 {
 		return x.StandingBy
 	}
 	return 0
+}
+
+func (x *NodeInfo) GetDown() bool {
+	if x != nil && x.Down != nil {
+		return *x.Down
+	}
+	return false
 }
 
 func (x *NodeInfo) GetStartedUnixMillis() int64 {
@@ -3287,7 +3295,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x05alive\x18\x04 \x01(\bR\x05alive\x12#\n" +
 	"\rapplied_index\x18\x05 \x01(\x04R\fappliedIndex\x12.\n" +
 	"\x13started_unix_millis\x18\x06 \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xb6\x04\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xd8\x04\n" +
 	"\bNodeInfo\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\"\n" +
 	"\x04load\x18\x02 \x01(\v2\x0e.kring.v1.LoadR\x04load\x129\n" +
@@ -3303,9 +3311,11 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\aleaving\x18\v \x01(\bR\aleaving\x12\x18\n" +
 	"\ajoining\x18\f \x01(\rR\ajoining\x12\x1f\n" +
 	"\vstanding_by\x18\x0e \x01(\rR\n" +
-	"standingBy\x12.\n" +
+	"standingBy\x12\x17\n" +
+	"\x04down\x18\x0f \x01(\bH\x00R\x04down\x88\x01\x01\x12.\n" +
 	"\x13started_unix_millis\x18\r \x01(\x03R\x11startedUnixMillis\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\x82\x02\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevelB\a\n" +
+	"\x05_down\"\x82\x02\n" +
 	"\vGatewayInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fhttp_address\x18\x02 \x01(\tR\vhttpAddress\x129\n" +
@@ -3555,6 +3565,7 @@ func file_kring_v1_coordinator_proto_init() {
 		(*LocateRequest_Key)(nil),
 		(*LocateRequest_Partition)(nil),
 	}
+	file_kring_v1_coordinator_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

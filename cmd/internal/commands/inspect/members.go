@@ -63,7 +63,11 @@ func printMembers(w io.Writer, m *api.Members) error {
 		rows = append(rows, withGroup(row, output.Group(n.Group)))
 	}
 	for _, g := range m.Gateways {
-		rows = append(rows, []string{g.ID, "gateway", g.Address, "up"})
+		state := "up"
+		if g.Silent {
+			state = "not responding"
+		}
+		rows = append(rows, []string{g.ID, "gateway", g.Address, state})
 	}
 	header := withGroup([]string{"ID", "ROLE", "ADDRESS", "STATE", "ZONE", "COPIES", "LEADS", "READS/S", "WRITES/S", "DISK"}, "GROUP")
 	if err := output.Rows(w, header, rows); err != nil || m.CoordinatorsReachable {

@@ -103,6 +103,7 @@ func printStatus(w io.Writer, c *api.Cluster, more ...[]string) error {
 	if c.Checked != nil {
 		add("checked", "%s", checkedText(c.Checked, now))
 	}
+	slices.SortStableFunc(c.NodeProblems, func(a, b api.NodeProblem) int { return api.Severity(b.Kind) - api.Severity(a.Kind) })
 	for i := range c.NodeProblems {
 		n := &c.NodeProblems[i]
 		add(n.Node, "%s", nodeProblemText(n, now))
@@ -182,7 +183,7 @@ func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 		text += fmt.Sprintf(", %d following the writes", n.StandbyCopies)
 	}
 	switch behind := n.JoiningCopies - n.StandbyCopies; {
-	case behind > 0 && (n.Kind == "down" || n.Kind == "full"):
+	case behind > 0 && api.CopiesWait(n.Kind):
 		text += fmt.Sprintf(", %d waiting", behind)
 	case behind > 0:
 		text += fmt.Sprintf(", %d catching up", behind)

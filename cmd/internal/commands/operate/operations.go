@@ -63,7 +63,7 @@ func printOperations(w io.Writer, v *api.Operations) error {
 
 func operationRow(op *api.Operation) []string {
 	row := []string{
-		strconv.FormatUint(op.ID, 10), operationText(&op.OperationRequest), op.State, "", "", "", "", "", "",
+		strconv.FormatUint(op.ID, 10), operationText(&op.OperationRequest), op.Label(), "", "", "", "", "", "",
 		op.Started.Local().Format("Jan 2 15:04:05"), op.Message,
 	}
 	if op.Together != nil {

@@ -28,7 +28,7 @@ func TestOperationsAreResources(t *testing.T) {
 	require.Equal(t, []string{"drain", "n3", "running"}, []string{op.Kind, op.Node, op.State})
 	op = api.Operation{}
 	h.json(a.Header.Get("Location"), &op)
-	require.Equal(t, &api.Progress{Percent: 67, CopiesLeft: 1, CopiesMoving: 1, BytesLeft: 1 << 20, BytesPerSecond: 1 << 21, EtaMillis: 500}, op.Progress)
+	require.Equal(t, &api.Progress{Percent: 67, CopiesLeft: 1, CopiesMoving: 1, BytesLeft: 1 << 20, BytesPerSecond: 1 << 21, EtaMillis: 500, Label: "running"}, op.Progress)
 	require.Equal(t, int64(twinStarted), op.Started.UnixMilli())
 	require.Nil(t, op.Ended)
 

@@ -17,3 +17,11 @@ export const left = change => Math.min(change.copies_total, change.progress?.cop
 
 // changing has the names of the nodes that take part in a change now.
 export const changing = state => new Set(running(state).flatMap(c => (c.by ? [...c.nodes, c.by] : c.nodes)))
+
+// labelOf says whether an open change is running, is paused, or waits.
+/** @param {Change} change */
+export const labelOf = change => change.progress?.label ?? change.state
+
+// balancePaused reports whether the planner leaves a skew as it is.
+/** @param {Api['Rebalance']?} rebalance */
+export const balancePaused = rebalance => Boolean(rebalance?.settings.paused || rebalance?.settings.balance_paused)

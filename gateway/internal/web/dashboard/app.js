@@ -13,12 +13,13 @@ import { freeName, joinForm } from './join.js'
 import { keys, route as routeKeys } from './keys.js'
 import { answer, spoken } from './lookup.js'
 import { members } from './members.js'
+import { extraRoom } from './names.js'
 import { figures, nodes } from './nodes.js'
 import { bar, button, focusOn, zoneOf } from './parts.js'
 import { locate } from './place.js'
 import { ask, begin, newPlan, planForm } from './plan.js'
 import { NOWHERE, Ring } from './ring.js'
-import { compare, lacksCopies, lag, story } from './story.js'
+import { compare, lacksCopies, lag, stoppedOf, story } from './story.js'
 import { clock, count, number, percent } from './text.js'
 import { route as routeUsage, usage } from './usage.js'
 
@@ -99,6 +100,7 @@ function draw() {
   const health = old ? 'no answer' : state.cluster?.health ?? 'connecting'
   document.documentElement.classList.toggle('stale', old)
   document.documentElement.classList.toggle('locked', Boolean(state.locked))
+  document.documentElement.style.setProperty('--long', String(extraRoom(state.table?.nodes ?? [])))
   document.title = state.cluster?.cluster_name ? `${state.cluster.cluster_name} · ${health}` : 'Kring'
   fill(element('status'), state.cluster?.cluster_name && h('span', { class: 'cluster' }, state.cluster.cluster_name), h('span', { class: `pill ${old ? 'bad' : tones[health] ?? ''}` }, health),
     modes().map(text => h('span', { class: 'pill' }, text)))
@@ -203,14 +205,16 @@ function hubAtRest(table) {
 // legend explains those marks of the ring that not every cluster has.
 function legend() {
   const heavy = heavyNow(), grouped = state.members?.nodes.some(n => n.group)
-  return [zoned() ? 'Bands: zones' : grouped && 'Bands: groups of nodes', zoned() && grouped && 'Dashes: groups of the marked nodes', state.cluster?.balance?.busiest && 'Halo: load',
+  return [stoppedOf(state).length > 0 && 'Red bars: partitions that cannot serve', zoned() ? 'Bands: zones' : grouped && 'Bands: groups of nodes', zoned() && grouped && 'Dashes: groups of the marked nodes', state.cluster?.balance?.busiest && 'Halo: load',
     heavy.some(p => p.hot) && 'Dots: hot partitions', heavy.some(p => p.large) && 'Squares: large partitions'].map(text => (text ? h('li', { key: text }, text) : null))
 }
 
 const zoned = () => new Set(state.members?.nodes.map(zoneOf)).size > 1
 
-// hubOf has the progress of the newest change, or else the figure at rest.
+// hubOf has the partitions that cannot serve, or else the progress of the newest change, or else the figure at rest.
 function hubOf(table) {
+  const stopped = stoppedOf(state).length
+  if (stopped) return { title: number(stopped), lines: ['cannot serve', `of ${number(table.size)}`], bad: true }
   const c = running(state).find(one => one.copies_total), done = c?.progress?.percent ?? 0
   return c ? { title: `${done}%`, lines: [`${number(c.copies_total - left(c))} of ${number(c.copies_total)}`, 'copies moved'], part: done / 100 } : hubAtRest(table)
 }
@@ -229,7 +233,7 @@ function drawRing(compared) {
   const shares = new Map((state.rebalance?.nodes ?? []).map(n => [n.node, n.share]))
   const inZones = zoned(), bandOf = n => (inZones ? zoneOf(n) : n.group ? `group ${n.group}` : '')
   ring.show({
-    table, focus: at, changing: changing(state), heavy: heavyNow(), zoned: inZones,
+    table, focus: at, changing: changing(state), heavy: heavyNow(), zoned: inZones, stopped: stoppedOf(state), lost: state.cluster?.lost_zones ?? [],
     members: new Map((state.members?.nodes ?? []).map(n => [n.node, { state: n.label, share: shares.get(n.node), group: n.group, band: bandOf(n), load: loadRatio(n) }])),
     hub: at.modulo ? { title: percent(at.modulo.part), lines: ['of all keys', 'would move'], part: at.modulo.part } : hubOf(table),
   }, news)

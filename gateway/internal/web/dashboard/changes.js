@@ -1,6 +1,6 @@
 // What changes now, the operations with pause, resume and undo, and the events.
 
-import { changes, isOpen, left, running } from './account.js'
+import { changes, isOpen, labelOf, left, running } from './account.js'
 import { h } from './dom.js'
 import { state } from './feed.js'
 import { bar, button, dot } from './parts.js'
@@ -69,7 +69,7 @@ function operation(c, change) {
     c.state === 'failed' && c.message && h('p', { class: 'muted' }, c.message))
   const paused = c.state === 'paused', name = ` ${c.kind} of ${list(c.nodes) || 'the cluster'}`, { percent: done = 0, eta_ms: eta, bytes_per_second: speed } = c.progress ?? {}
   return h('li', { key: c.id, class: c.state },
-    h('p', {}, h('span', {}, subject(c)), h('span', { class: 'eta' }, paused ? 'paused' : remaining(eta)),
+    h('p', {}, h('span', {}, subject(c)), h('span', { class: 'eta' }, labelOf(c) === 'running' ? remaining(eta) : labelOf(c)),
       button(paused ? 'Resume' : 'Pause', () => change(c, paused ? 'resume' : 'pause'), { 'aria-label': (paused ? 'Resume' : 'Pause') + name }),
       button('Undo', () => change(c, 'cancel'), { 'aria-label': 'Undo' + name })),
     h('p', { class: 'progress' }, bar(done / 100),

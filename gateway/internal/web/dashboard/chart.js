@@ -3,27 +3,29 @@
 import { changes } from './account.js'
 import { h } from './dom.js'
 import { state } from './feed.js'
+import { briefOf } from './names.js'
 import { clock, count, latency, short } from './text.js'
 
 const WINDOW = { least: 6e4, most: 18e4 } // ms; it grows with the figures
 const GAP = { second: 4e3, hour: 15e3 } // ms; where figures are missing for longer, the line has a gap
 const LEFT = 50, RIGHT = 6
 const LANES = 2, LANE = 13, LETTER = 7 // of the labels of marks, in pixels
-const PLOT = 46, BETWEEN = 28
+const PLOT = 46, BETWEEN = 28, LEAST_BAR = 6
 
 const marked = { node_down: ['fails', 'bad'], node_up: ['returns', 'good'], sidelined: ['is sidelined', 'bad'], returned: ['is back', 'good'] }
 const begun = { join: ['joins', 'join'], drain: ['drains', 'drain'], remove: ['leaves', 'leave'] } // of one node, and of several
 const finished = { join: ['has its share', 'have their shares'], undrain: ['has its share'], drain: ['is drained', 'are drained'], remove: ['is removed', 'are removed'],
   replace: ['is replaced'] }
 
-const sentence = ({ nodes }, [one, several]) => (nodes.length > 1 ? `${count(nodes.length, 'node')} ${several}` : `${nodes[0]} ${one}`)
+const named = node => briefOf(state.table?.nodes ?? [], node)
+const sentence = ({ nodes }, [one, several]) => (nodes.length > 1 ? `${count(nodes.length, 'node')} ${several}` : `${named(nodes[0])} ${one}`)
 
 // marks lists what happened between two times, oldest first. The nodes that have formed the cluster get no mark.
 function marks(from, to) {
   const { events, history } = state, formed = events.find(e => e.type === 'formed')?.id ?? 0, all = changes(state)
   const mark = (time, text, tone) => ({ at: new Date(time).getTime(), text, tone })
   return [
-    ...events.filter(e => e.type in marked && e.id > formed).map(e => mark(e.time, `${e.node} ${marked[e.type][0]}`, marked[e.type][1])),
+    ...events.filter(e => e.type in marked && e.id > formed).map(e => mark(e.time, `${e.node ? named(e.node) : 'one of many nodes'} ${marked[e.type][0]}`, marked[e.type][1])),
     ...history.filter((p, i) => p.hot && history[i - 1]?.known && !history[i - 1].hot).map(p => mark(p.at, 'hot partitions', 'warn')),
     // Of the events about rebalancing, only those for heavy partitions have a count.
     ...events.filter(e => e.type === 'rebalance' && e.count).map(e => mark(e.time, 'rebalancing', 'good')),
@@ -84,13 +86,17 @@ export function chart(width, now) {
   }
   const every = [15e3, 3e4, 6e4].find(ms => x(from + ms) - LEFT > 70) ?? 6e4, times = []
   for (let at = Math.ceil(from / every) * every; at <= now; at += every) if (x(at) < width - 26) times.push(at)
-  const errors = all.some(p => p.errors > 0), last = all.at(-1)
+  // Errors have a scale of their own: beside thousands of requests, a few would lie on the axis.
+  const errors = Math.max(0, ...all.map(p => p.errors)), base = tops[0] + PLOT
+  const bars = all.filter(p => p.errors > 0).map(p => `M${x(p.at)} ${base}v${-Math.max(LEAST_BAR, PLOT * .6 * p.errors / errors).toFixed(1)}`).join('')
+  const last = all.at(-1)
   const spoken = last ? `${short(last.requests)} requests a second${last.p99 ? `, p99 ${latency(last.p99)}` : ''}.${shown.map(m => ` ${clock(m.at)}: ${m.text}.`).join('')}` : 'No figures yet.'
   return h('svg', { viewBox: `0 0 ${width} ${bottom + 20}`, role: 'img', 'aria-label': `Requests and latency in the last minutes. ${spoken}` },
     h('g', {}, labels(shown, x, width).map(m => h('g', { class: `mark ${m.tone}` },
       h('line', { x1: x(m.at), x2: x(m.at), y1: m.lane < 0 ? tops[0] : (LANES - m.lane) * LANE, y2: bottom }),
       m.lane >= 0 && h('text', { x: m.middle.toFixed(1), y: (LANES - m.lane) * LANE - 3 }, m.text)))),
-    plot(tops[0], errors ? 'Requests/s, errors in red' : 'Requests/s', rates(all.map(p => p.requests)), [['requests', () => true], ['errors', p => p.errors > 0]]),
+    plot(tops[0], errors ? `Requests/s; errors in red, up to ${short(errors)}/s` : 'Requests/s', rates(all.map(p => p.requests)), [['requests', () => true]]),
+    h('path', { class: 'errors', d: bars }),
     plot(tops[1], 'Latency, p99', latencies(all.map(p => p.p99).filter(Boolean)), [['p99', p => p.p99 > 0]]),
     h('g', {}, times.map(at => h('text', { class: 'time', x: x(at), y: bottom + 16 }, clock(at)))))
 }

@@ -1,5 +1,6 @@
 // What the page can do in kring dev: add, kill, start and slow down nodes, run sample traffic, and make some of its keys hot.
 
+import { balancePaused } from './account.js'
 import { times, UNEVEN } from './balance.js'
 import { h } from './dom.js'
 import { call, state } from './feed.js'
@@ -88,7 +89,7 @@ function outlook(seconds) {
   if (level && level.level < 9) return 'Kring evens that out from cluster level 9 on: see kring level.'
   if (state.members?.nodes.length === 1) return 'Add a node, so that Kring can spread them.'
   if (ratio && ratio <= UNEVEN && balance?.hot_partitions && seconds > SAMPLED) return `Kring has spread them: the busiest node has ${times(ratio)} its share.`
-  if (state.rebalance?.settings.paused) return 'Kring spreads them after you resume the moves.'
+  if (balancePaused(state.rebalance)) return 'Kring spreads them after you resume the moves.'
   return 'Kring spreads them after about a minute, or after several if it has just done so.'
 }
 

@@ -8,14 +8,14 @@ const SMALLEST = 9.5 // px, of a font
 const font = size => `680 ${size}px system-ui, sans-serif`
 
 /**
- * @typedef {{name: string, band: string, group: number, turn: number, spot: [number, number], colour: string, marked: boolean}} Seated
- * @typedef {{shape: {centre: number, circle: number, inner: number}, disc: number, hub: number, nodes: Seated[]}} Scene
+ * @typedef {{name: string, brief: string, band: string, group: number, turn: number, spot: [number, number], colour: string, marked: boolean}} Seated
+ * @typedef {{shape: {centre: number, circle: number, inner: number}, disc: number, hub: number, nodes: Seated[], lost: string[]}} Scene
  */
 
-// fitting returns a name and a size with which it fits into a width. If the name is too long, its last number or word may do.
-export function fitting(pen, name, width, size) {
+// fitting returns a name and a size with which it fits into a width. If the name is too long, a shorter form may do.
+export function fitting(pen, name, width, size, shorter = (/\d+$/.exec(name) ?? /[^-_. ]+$/.exec(name))?.[0] ?? name) {
   pen.font = font(size)
-  for (const text of [name, (/\d+$/.exec(name) ?? /[^-_. ]+$/.exec(name))?.[0] ?? name]) {
+  for (const text of [name, shorter]) {
     const fits = Math.min(size, size * width / pen.measureText(text).width)
     if (fits >= SMALLEST) return [text, fits]
   }
@@ -24,13 +24,13 @@ export function fitting(pen, name, width, size) {
 
 // drawBands draws a band behind the nodes of each zone or group, and its name outside.
 /** @param {CanvasRenderingContext2D} pen @param {Scene} scene */
-export function drawBands(pen, { shape: { centre, circle, inner }, disc, nodes }) {
+export function drawBands(pen, { shape: { centre, circle, inner }, disc, nodes, lost }) {
   const half = disc * 1.15 + 3, r = circle + half + 10, bands = new Map()
   for (const n of nodes) if (n.band) bands.set(n.band, [...bands.get(n.band) ?? [], n.turn])
   for (const [name, turns] of bands) {
-    const from = Math.min(...turns), to = Math.max(...turns) + 1e-3, middle = (from + to) / 2
+    const from = Math.min(...turns), to = Math.max(...turns) + 1e-3, middle = (from + to) / 2, down = lost.includes(name)
     pen.lineCap = 'round'
-    for (const [colour, width, alpha] of [['faint', 2 * half + 2, .8], ['panel', 2 * half, .9]]) {
+    for (const [colour, width, alpha] of [down ? ['bad', 2 * half + 5, 1] : ['faint', 2 * half + 2, .8], ['panel', 2 * half, .9]]) {
       Object.assign(pen, { strokeStyle: ink(String(colour)), lineWidth: width, globalAlpha: alpha })
       pen.beginPath()
       pen.arc(centre, centre, circle, from, to)
@@ -44,7 +44,7 @@ export function drawBands(pen, { shape: { centre, circle, inner }, disc, nodes }
     pen.save()
     pen.translate(centre + r * Math.cos(middle), centre + r * Math.sin(middle))
     pen.rotate(middle + (Math.sin(middle) > 0 ? -1 : 1) * TURN / 4)
-    Object.assign(pen, { font: font(size), textAlign: 'center', textBaseline: 'middle', lineJoin: 'round', lineWidth: 5, strokeStyle: ink('page'), fillStyle: ink('text') })
+    Object.assign(pen, { font: font(size), textAlign: 'center', textBaseline: 'middle', lineJoin: 'round', lineWidth: 5, strokeStyle: ink('page'), fillStyle: ink(down ? 'bad' : 'text') })
     pen.strokeText(text, 0, 0)
     pen.fillText(text, 0, 0)
     pen.restore()
@@ -75,16 +75,17 @@ export function drawCallouts(pen, { shape: { centre, circle }, disc, hub }, name
   const HEIGHT = 18, taken = []
   Object.assign(pen, { font: font(11.5), textAlign: 'center', textBaseline: 'middle', lineWidth: 1.4 })
   for (const n of named) {
-    const width = pen.measureText(n.name).width + 12
-    const free = place => {
+    const widthOf = text => pen.measureText(text).width + 12
+    const free = (place, width) => {
       const [x, y] = place, [dx, dy] = [Math.abs(x - centre), Math.abs(y - centre)]
       return Math.hypot(dx + width / 2, dy + HEIGHT / 2) < circle - disc - 3 && Math.hypot(Math.max(0, dx - width / 2), Math.max(0, dy - HEIGHT / 2)) > hub + 1
         && taken.every(other => Math.abs(x - other.x) > (width + other.width) / 2 + 2 || Math.abs(y - other.y) > HEIGHT + 2)
     }
     const places = [0, .12, -.12, .25, -.25, .4, -.4].flatMap(aside => [16, 22, 28, 34, 40, 48, 56, 64].map(inward => circle - disc - inward)
       .map(r => [centre + r * Math.cos(n.turn + aside), centre + r * Math.sin(n.turn + aside)]))
-    const place = places.find(free)
-    if (place) taken.push({ x: place[0], y: place[1], width, n })
+    const placeOf = form => places.find(at => free(at, widthOf(form)))
+    const text = placeOf(n.name) ? n.name : n.brief, place = placeOf(text)
+    if (place) taken.push({ x: place[0], y: place[1], width: widthOf(text), n, text })
   }
   for (const { x, y, n } of taken) {
     pen.strokeStyle = n.colour
@@ -93,13 +94,13 @@ export function drawCallouts(pen, { shape: { centre, circle }, disc, hub }, name
     pen.lineTo(x, y)
     pen.stroke()
   }
-  for (const { x, y, width, n } of taken) {
+  for (const { x, y, width, n, text } of taken) {
     Object.assign(pen, { strokeStyle: n.colour, fillStyle: ink('panel') })
     pen.beginPath()
     pen.roundRect(x - width / 2, y - HEIGHT / 2, width, HEIGHT, HEIGHT / 2)
     pen.fill()
     pen.stroke()
     pen.fillStyle = ink('text')
-    pen.fillText(n.name, x, y + .5)
+    pen.fillText(text, x, y + .5)
   }
 }

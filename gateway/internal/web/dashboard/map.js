@@ -17,7 +17,7 @@ export function tick(path, centre, from, to, inner, outer) {
   path.closePath()
 }
 
-// drawMap draws a view: {table, shape, colour, ink, seat, down, focus: {node, partition}, changing, heavy}. Nodes are places in table.nodes.
+// drawMap draws a view: {table, shape, colour, ink, seat, down, focus: {node, partition}, changing, heavy, stopped}. Nodes are places in table.nodes.
 export function drawMap(pen, view) {
   if (view.focus.modulo) return drawModulo(pen, view)
   const { table, shape, focus, changing } = view, { centre, outer, band, thin } = shape
@@ -42,6 +42,7 @@ export function drawMap(pen, view) {
   for (const { kind, node, path } of paths.values()) {
     let alpha = kind === 'copy' ? .5 : 1
     if (focus.partition >= 0) alpha *= .25
+    else if (view.stopped.length) alpha *= .6
     if (kind !== 'joining' && aside(node)) alpha *= focus.node >= 0 ? .14 : .3
     pen.globalAlpha = alpha
     pen.fillStyle = view.colour(node)
@@ -50,7 +51,20 @@ export function drawMap(pen, view) {
   drawThreads(pen, view, aside)
   drawHeavy(pen, view)
   pen.globalAlpha = 1
+  drawStopped(pen, view)
   drawScale(pen, view)
+}
+
+// drawStopped marks each partition that cannot serve with a red bar across all bands. Even one among thousands is two pixels wide.
+function drawStopped(pen, { table, shape: { centre, inner, outer }, ink, stopped }) {
+  const half = Math.max(Math.PI / table.size, 1 / outer)
+  pen.fillStyle = ink('bad')
+  pen.beginPath()
+  for (const partition of stopped) {
+    const a = angle(partition + .5, table.size)
+    tick(pen, centre, a - half, a + half, inner, outer + 10)
+  }
+  pen.fill()
 }
 
 // drawModulo draws what hash mod nodes would do instead: full colours for the partitions that get another node, which is most of them.

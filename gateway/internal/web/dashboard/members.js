@@ -5,14 +5,13 @@ import { h } from './dom.js'
 import { now, state } from './feed.js'
 import { count, span } from './text.js'
 
-const MOST = 12      // shown; those that do not respond come first
-const SILENT = 3000  // ms without a heartbeat, after which a gateway counts as not responding
+const MOST = 12 // shown; those that do not respond come first
 
 export function members() {
   const coordinators = state.members?.coordinators ?? [], gateways = state.members?.gateways ?? [] // null without a coordinator
   const all = [
     ...coordinators.map(c => ({ id: c.id, key: `c ${c.id}`, role: c.leader ? 'leading coordinator' : 'coordinator', up: c.alive, started: c.started })),
-    ...gateways.map(g => ({ id: g.id, key: `g ${g.id}`, role: 'gateway', up: g.heartbeat_ms_ago < SILENT, started: g.started, address: g.address })),
+    ...gateways.map(g => ({ id: g.id, key: `g ${g.id}`, role: 'gateway', up: !g.silent, started: g.started, address: g.address })),
   ]
   if (!all.length) return null
   const order = new Map(inOrder(all.map(m => m.id)).map((id, i) => [id, i]))

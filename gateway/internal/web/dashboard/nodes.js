@@ -6,11 +6,13 @@ import { inOrder } from './colours.js'
 import { added, dev, killOrStart, slowOrHeal } from './dev.js'
 import { h } from './dom.js'
 import { now, state } from './feed.js'
+import { partsOf } from './names.js'
 import { bar, button, dot, spark, zoneOf } from './parts.js'
 import { bytes, count, latency, moment, number, short, span } from './text.js'
 
 const FEW = 12  // of more nodes, the others are shown on request
-const LONG = 6  // characters of a name
+const WHOLE = 24 // characters of a name, up to which a large window shows its end
+const OWN = 8   // characters that a cut name always shows. A name that needs more to be distinct takes several lines
 const FIXED = 6 // of more nodes, those that need a look come first. Fewer keep their places, and so do their buttons
 
 export function figures() {
@@ -53,7 +55,7 @@ function gauges(all, of, text, least, classes) {
 // urgency orders a long list: ill nodes, and then those of a change. During a move most nodes receive copies, so that does not count.
 /** @param {Api['Node']} n @param {Set<string>} parts */
 function urgency(n, parts) {
-  if (tones[n.label] === 'down') return 4
+  if (tones[n.label] === 'down') return n.label === 'down' ? 5 : 4
   if (n.report?.load?.errors_per_second || n.label === 'sidelined' || n.label === 'leaving') return 3
   return parts.has(n.node) ? 2 : n.label === 'up' ? 0 : 1
 }
@@ -65,20 +67,24 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
   const reported = n => (n.label === 'down' ? undefined : n.report?.load), amounts = n => (n.label === 'down' ? undefined : n.amounts)
   const requests = load => load && load.reads_per_second + load.writes_per_second
   const copies = gauges(known, n => [heldBy(n.node) ?? n.copies, shares.get(n.node)], number, 1, 'share')
-  // Long names take the room of two columns, whose figures the details of a node have too.
-  const spare = known.some(n => n.node.length > LONG) ? 'spare' : 'wide'
-  const cells = [gauges(known, n => [amounts(n)?.bytes, amounts(n)?.bytes_share], bytes, 1 << 20, `share ${spare}`),
+  // If the room is short, a name loses the end that all names share, and then its beginning.
+  const names = partsOf(known.map(n => n.node))
+  const nameOf = ({ node }) => {
+    const [head, own, tail] = names.get(node) ?? ['', node, '']
+    return h('bdi', {}, head + own, tail && (node.length > WHOLE ? '…' : h('span', { class: 'wide' }, tail)))
+  }
+  const cells = [gauges(known, n => [amounts(n)?.bytes, amounts(n)?.bytes_share], bytes, 1 << 20, 'share wide'),
     gauges(known, n => (measured ? [amounts(n)?.load, amounts(n)?.load_share] : [requests(reported(n))]), short, 20, 'share wide')]
   const byName = new Map(known.map(n => [n.node, n])), sorted = inOrder(byName.keys()).flatMap(name => byName.get(name) ?? [])
   if (sorted.length > FIXED) sorted.sort((a, b) => urgency(b, parts) - urgency(a, parts))
   const shown = sorted.filter((n, i) => all || i < FEW || n.node === selected)
-  const columns = [['Node'], placed && [known.some(n => n.group) ? known.some(n => n.zone) ? 'Zone, group' : 'Group' : 'Zone', 'zone'], ['Primaries', 'primaries'], ['Copies', 'share'], ['Bytes', `share ${spare}`],
-    [measured ? 'Load/s' : 'Requests/s', 'share wide'], ['p99', spare], !dev.known && ['Disk free', 'wide']].filter(c => c !== false)
+  const columns = [['Node'], placed && [known.some(n => n.group) ? known.some(n => n.zone) ? 'Zone, group' : 'Group' : 'Zone', 'zone'], ['Primaries', 'primaries'], ['Copies', 'share'], ['Bytes', 'share wide'],
+    [measured ? 'Load/s' : 'Requests/s', 'share wide'], ['p99', 'wide'], !dev.known && ['Disk free', 'wide']].filter(c => c !== false)
   /** @param {Api['Node']} n */
   const row = n => {
     const load = reported(n), open = n.node === selected, joining = catchingUp(n), failing = load && load.errors_per_second > 0
     return [h('tr', { key: n.node, class: open ? 'open' : parts.has(n.node) ? 'part' : '', onpointerenter: e => point({ node: n.node }, e), onpointerleave: e => point(null, e) },
-      h('th', { scope: 'row', title: n.note }, h('div', {}, button([dot(n.node, parts.has(n.node)), n.node], () => select(open ? '' : n.node), { class: 'name', title: n.node, 'aria-expanded': String(open) }),
+      h('th', { scope: 'row', title: n.note }, h('div', {}, dot(n.node, parts.has(n.node)), button(nameOf(n), () => select(open ? '' : n.node), { class: (names.get(n.node)?.[1].length ?? 0) > OWN ? 'name wraps' : 'name', title: n.node, 'aria-label': n.node, 'aria-expanded': String(open) }),
         n.label !== 'up' && h('em', { class: tones[n.label] }, n.label), failing && h('em', { class: 'down' }, errors(load.errors_per_second)),
         n.note && n.label === 'up' && !failing && h('small', { class: 'notes' }, n.note))),
       placed && h('td', { class: 'zone', title: n.zone }, h('div', {}, h('span', {}, h('bdi', {}, zoneOf(n))), n.group && `${zoneOf(n) && ', '}${n.group}`)),
@@ -86,7 +92,7 @@ export function nodes({ selected, all }, { act, add, select, point, more, attemp
       n.waiting_copies ? h('td', { class: 'share waits' }, `${n.copies ? `${number(n.copies)}, ` : ''}${number(n.waiting_copies)} waiting`)
         : copies(n, joining > 0 && h('em', { class: 'joining' }, `+${number(joining)}`)),
       cells.map(cell => cell(n)),
-      h('td', { class: spare }, load?.p99_us ? latency(load.p99_us) : '–'),
+      h('td', { class: 'wide' }, load?.p99_us ? latency(load.p99_us) : '–'),
       !dev.known && h('td', { class: 'wide' }, load?.disk_free_bytes ? bytes(load.disk_free_bytes) : '–'), // in kring dev, all nodes share one disk
       dev.known && h('td', { class: 'orders', onpointerenter: e => point(null, e) }, killOrStart(n.node, attempt), ' ', slowOrHeal(n.node, attempt), ' ', button('Remove', () => act('remove', n), { class: 'small', 'aria-label': `Plan to remove ${n.node}` }))),
     open && h('tr', { key: `${n.node}/more`, class: 'more' }, h('td', { colspan: columns.length + Number(Boolean(dev.known)) }, details(n), actions(n, act)))]

@@ -5,6 +5,7 @@ import { crowded, ink, inOrder, legible, onTheme, seatNodes, seatOf } from './co
 import { copiesOf } from './feed.js'
 import { drawBands, drawCallouts, drawMates, fitting } from './labels.js'
 import { angle, drawMap, tick } from './map.js'
+import { briefOf, coreOf } from './names.js'
 
 const TURN = 2 * Math.PI
 const FLIGHT = 900           // ms from one node to another
@@ -52,9 +53,10 @@ export class Ring {
     this.shape = { centre, small, outer, band, thin, inner: outer - band - 2 * thin - 9, circle: 0 }
   }
 
-  // show takes a model: {table, members: Map of node → {state, share, group, band, load}, focus, changing: Set of names, heavy, zoned, hub: {title, lines, part}}.
+  // show takes a model: {table, members: Map of node → {state, share, group, band, load}, focus, changing: Set of names, heavy, zoned,
+  // stopped: the partitions that cannot serve, lost: zones, hub: {title, lines, part, bad}}.
   show(model, { table = false, flights = [] } = {}) {
-    const key = JSON.stringify([model.focus, [...model.changing], [...model.members].map(([n, m]) => [n, m.state, m.band]), model.heavy.map(p => [p.partition, p.hot, p.large])])
+    const key = JSON.stringify([model.focus, model.stopped, [...model.changing], [...model.members].map(([n, m]) => [n, m.state, m.band]), model.heavy.map(p => [p.partition, p.hot, p.large])])
     const outdated = table || key !== this.key
     if (outdated && !this.model?.members.size) this.seats.clear() // the zones were not known: sliding to them would mix up the bands
     this.key = key
@@ -120,14 +122,14 @@ export class Ring {
     if (!this.sized) this.measure()
     if (!this.shape.centre) return
     this.shape.circle = (this.shape.outer - this.shape.band) * (this.places > MANY ? .68 : .57)
-    const begun = performance.now(), { table, focus, changing, heavy } = this.model
+    const begun = performance.now(), { table, focus, changing, heavy, stopped } = this.model
     const sliding = !still.matches && [...this.seats.values()].some(s => now - s.since < FLIGHT)
     if (this.old || sliding) {
       const pen = /** @type {CanvasRenderingContext2D} */ (this.layer.getContext('2d'))
       pen.setTransform(this.scale, 0, 0, this.scale, 0, 0)
       pen.clearRect(0, 0, 2 * this.shape.centre, 2 * this.shape.centre)
       const spots = table.nodes.map((_, i) => this.spot(i, now)), colours = table.nodes.map((_, i) => this.colour(i))
-      drawMap(pen, { table, focus, heavy, ink, shape: this.shape, seat: i => spots[i], colour: i => colours[i] ?? ink('bad'),
+      drawMap(pen, { table, focus, heavy, stopped, ink, shape: this.shape, seat: i => spots[i], colour: i => colours[i] ?? ink('bad'),
         down: i => this.model.members.get(table.nodes[i])?.state === 'down',
         changing: new Set(table.nodes.flatMap((name, i) => (changing.has(name) ? [i] : []))) })
       this.old = false
@@ -143,7 +145,8 @@ export class Ring {
     drawBands(pen, scene)
     if (this.model.zoned) drawMates(pen, scene)
     if (focus.partition >= 0) this.drawPartition(pen, focus.partition)
-    const unnamed = scene.nodes.filter((n, i) => this.drawNode(pen, n.name, i, now) !== n.name && n.marked)
+    const labelled = scene.nodes.map((n, i) => ({ ...n, label: this.drawNode(pen, n.name, i, now) }))
+    const unnamed = labelled.filter(n => n.marked && n.label !== n.name).map(n => (n.label ? { ...n, brief: n.name } : n)) // the disc has the brief form
     this.drawHub(pen)
     drawCallouts(pen, scene, unnamed)
     const cost = performance.now() - begun
@@ -212,9 +215,9 @@ export class Ring {
   // scene describes the inner circle for labels.js. A node is marked if it changes, is ill or is selected.
   scene(now) {
     const { table, members, changing, focus } = this.model
-    return { shape: this.shape, disc: this.disc, hub: this.hub, nodes: table.nodes.map((name, i) => {
+    return { shape: this.shape, disc: this.disc, hub: this.hub, lost: this.model.lost, nodes: table.nodes.map((name, i) => {
       const { state = 'up', band = '', group = 0 } = members.get(name) ?? {}, seat = this.seats.get(name)
-      return { name, band, group, turn: seat ? this.turn(seat, now) : 0, spot: this.spot(i, now), colour: state === 'down' ? ink('bad') : this.colour(i),
+      return { name, brief: briefOf(table.nodes, name), band, group, turn: seat ? this.turn(seat, now) : 0, spot: this.spot(i, now), colour: state === 'down' ? ink('bad') : this.colour(i),
         marked: changing.has(name) || focus.node === i || state !== 'up' && state !== 'drained' }
     }) }
   }
@@ -253,7 +256,7 @@ export class Ring {
     pen.stroke()
     pen.setLineDash([])
     pen.globalAlpha = 1
-    const [label, labelSize] = r < 9 ? ['', 0] : fitting(pen, name, 2 * r - (r < 14 ? 4 : 8), Math.max(10, r * .44))
+    const [label, labelSize] = r < 9 ? ['', 0] : fitting(pen, name, 2 * r - (r < 14 ? 4 : 8), Math.max(10, r * .44), coreOf(table.nodes, name))
     if (!label) return ''
     const covered = !down && !aside && level > .72, on = covered ? legible(colour) : aside ? ink('muted') : ink('text')
     const lines = [[label, labelSize, 680, r < 22 ? 0 : -r * .2]]
@@ -275,7 +278,7 @@ export class Ring {
   }
 
   drawHub(pen) {
-    const { title, lines = [], part } = this.model.hub ?? {}, { centre } = this.shape, r = this.hub
+    const { title, lines = [], part, bad } = this.model.hub ?? {}, { centre } = this.shape, r = this.hub
     if (!title || r < 26) return
     pen.beginPath()
     pen.arc(centre, centre, r, 0, TURN)
@@ -290,7 +293,7 @@ export class Ring {
     }
     pen.textAlign = 'center'
     pen.textBaseline = 'middle'
-    pen.fillStyle = ink('text')
+    pen.fillStyle = ink(bad ? 'bad' : 'text')
     pen.font = `680 ${r * .42}px system-ui, sans-serif`
     pen.fillText(title, centre, centre - r * .14)
     const size = Math.max(10, r * .17)

@@ -1,9 +1,10 @@
 // One sentence that says what is happening, and what it shows about consistent hashing. Functions of the state alone.
 
-import { changes, isOpen, left, running } from './account.js'
+import { balancePaused, changes, isOpen, labelOf, left, running } from './account.js'
 import { heavyCount, times, UNEVEN } from './balance.js'
 import { inOrder } from './colours.js'
 import { copiesOf } from './feed.js'
+import { zoneOf } from './parts.js'
 import { clock, count, list, number, percent, span } from './text.js'
 
 /**
@@ -13,6 +14,7 @@ import { clock, count, list, number, percent, span } from './text.js'
  */
 
 const arrivals = ['join', 'undrain'], departures = ['drain', 'remove', 'replace']
+const nouns = { undrain: 'return', remove: 'removal', replace: 'replacement' }
 
 // story says what happens. Its tone is 'bad' where requests fail, and 'warn' where something needs a look.
 /** @param {State} state @returns {Story} */
@@ -43,14 +45,23 @@ export const lag = ({ moment, loaded }, now) => (moment ? `${span(Math.max(now -
 const downOf = ({ members }) => (members?.nodes ?? []).filter(n => n.label === 'down')
 /** @param {State} state */
 const suspects = ({ members }) => (members?.nodes ?? []).filter(n => n.report?.suspect)
-const areDown = nodes => `${list(nodes.map(n => n.node))} ${nodes.length > 1 ? 'are' : 'is'} down`
+// areDown names a lost zone in place of its nodes.
+/** @param {State} state */
+function areDown(state) {
+  const zones = state.cluster?.lost_zones ?? [], others = downOf(state).filter(n => !zones.includes(zoneOf(n)))
+  const names = [...zones.map((zone, i) => `${i ? 'zone' : 'Zone'} ${zone}`), ...others.map(n => n.node)]
+  return `${list(names)} ${names.length > 1 ? 'are' : 'is'} down`
+}
+// stoppedOf lists the partitions that cannot serve.
+/** @param {State} state */
+export const stoppedOf = ({ cluster }) => (cluster?.problems ?? []).filter(p => p.kind !== 'under_replicated').map(p => p.partition)
 const copies = n => count(n, 'copy', 'copies')
 
 // stopped tells of partitions that do not serve. The page lists the reasons below, as `kring status` gives them.
 /** @param {Known} state */
 function stopped(state) {
   const { cluster: { partitions: { offline = 0, leaderless = 0, blocked = 0 }, settings }, table } = state
-  const all = offline + leaderless + blocked, down = downOf(state), first = down.length ? `${areDown(down)}. ` : ''
+  const all = offline + leaderless + blocked, down = downOf(state), first = down.length ? `${areDown(state)}. ` : ''
   if (!all) return null
   // A partition without a primary gets another one only if enough of its copies are up.
   if (all === leaderless && living(state, [...down, ...suspects(state)]).fewest >= (settings.min_in_sync ?? 1)) return { tone: 'warn', title: down.length ? `${first}Other replicas take over` : 'Replicas take over',
@@ -107,14 +118,14 @@ function lacking(state, now) {
   const next = up < table.replicas ? `${count(up, 'node')} cannot hold ${copies(table.replicas)}: start ${down.length > 1 ? 'one of them' : down[0].node}, or add a node.`
     : !out || ago < out ? `If ${it} ${returns}${out ? ` within ${span(out - ago)}` : ' soon'}, only recent writes are copied; otherwise other nodes get the missing copies.`
     : moves ? `The other nodes re-replicate the missing copies: ${number(moves)} to go.` : `No copy moves now: start ${down.length > 1 ? 'one of them' : down[0].node}, or see kring rebalance.`
-  return { tone: 'warn', title: `${areDown(down)}. Every key still answers`, text: `${have}${risk} ${next}` }
+  return { tone: 'warn', title: `${areDown(state)}. Every key still answers`, text: `${have}${risk} ${next}` }
 }
 
 // absent tells of nodes that are down while no partition needs them.
 /** @param {Known} state */
 function absent(state) {
   const down = downOf(state)
-  return down.length ? { tone: 'warn', title: `${areDown(down)}. No copy is missing`,
+  return down.length ? { tone: 'warn', title: `${areDown(state)}. No copy is missing`,
     text: `Every partition has its ${copies(state.table.replicas)} on other nodes. Start ${down.length > 1 ? 'them' : 'it'} again, or remove ${down.length > 1 ? 'them' : 'it'}.` } : null
 }
 
@@ -122,20 +133,21 @@ function absent(state) {
 function movement(state) {
   const { rebalance, table } = state, all = table.size * table.replicas
   const change = running(state).find(c => [...arrivals, ...departures].includes(c.kind) && c.copies_total), down = downOf(state)
-  if ((rebalance?.settings.paused || change?.state === 'paused') && (change || rebalance?.moves_left)) return { tone: 'warn', title: 'Moves are paused',
-    text: `${copies(change ? left(change) : rebalance?.moves_left)} still to move. Reads and writes continue.` }
+  if (rebalance?.settings.paused && (change || rebalance.moves_left)) return { tone: 'warn', title: 'Moves are paused',
+    text: `${copies(change ? left(change) : rebalance.moves_left)} still to move. Reads and writes continue.` }
   if (change) {
     const { nodes, copies_total: total } = change, joins = arrivals.includes(change.kind), one = nodes.length === 1
-    const stalled = joins ? down.filter(n => nodes.includes(n.node)) : []
-    if (stalled.length) return { tone: 'warn', title: `${areDown(stalled)}. The join waits`, text: `${copies(left(change))} still to move. Every partition has all its copies on other nodes.` }
-    const move = `${number(total)} of ${number(all)} copies move`, stay = `The other ${percent(Math.max(0, 1 - total / all))} stay where they are.${down.length ? ` ${areDown(down)}.` : ''}`
+    const held = { waits: 'waits', paused: 'is paused' }[labelOf(change) ?? '']
+    if (held) return { tone: 'warn', title: `${down.length ? `${areDown(state)}. ` : ''}The ${nouns[change.kind] ?? change.kind} ${held}`,
+      text: `${copies(left(change))} still to move. Reads and writes continue.` }
+    const move = `${number(total)} of ${number(all)} copies move`, stay = `The other ${percent(Math.max(0, 1 - total / all))} stay where they are.${down.length ? ` ${areDown(state)}.` : ''}`
     if (!joins) return { title: `${list(nodes)} ${one ? 'hands its copies' : 'hand their copies'} to the others`,
       text: `${move}. ${stay} Each copy is complete on its new node before the old one is deleted.` }
     const received = (rebalance?.nodes ?? []).reduce((sum, n) => sum + (nodes.includes(n.node) ? n.copies_after : 0), 0)
     const where = !received ? '' : `, ${received >= total ? 'all' : `${number(received)} of them`} to the new ${one ? 'node' : 'nodes'}`
     return { title: `${list(nodes)} ${one ? 'takes' : 'take'} a little from everyone`, text: `${move}${where}. ${stay}` }
   }
-  if (rebalance?.moves_left) return { title: 'Evening out the load', text: `${copies(rebalance.moves_left)} still to move.${down.length ? ` ${areDown(down)}.` : ''}` }
+  if (rebalance?.moves_left) return { title: 'Evening out the load', text: `${copies(rebalance.moves_left)} still to move.${down.length ? ` ${areDown(state)}.` : ''}` }
   return null
 }
 
@@ -145,7 +157,7 @@ function skewed({ cluster: { balance, concerns = [] }, rebalance }) {
   if (!balance) return null
   const { busiest, fullest } = balance, heavy = heavyCount(balance)
   const outlook = (kind, moves) => (concerns.some(c => c.kind === kind) ? 'One partition alone exceeds the share of a node, so no placement can even that out.'
-    : rebalance?.settings.paused ? 'While moves are paused, Kring acts on no new skew.'
+    : balancePaused(rebalance) ? `While ${rebalance?.settings.paused ? 'moves are' : 'the balance is'} paused, Kring acts on no new skew.`
     : `If that lasts for about 45 s, Kring ${moves}. Soon after another change, it waits longer.`)
   if (busiest && busiest.ratio > UNEVEN) return { title: `${busiest.node} has ${times(busiest.ratio)} its share of the load`,
     text: outlook('hot_partition', 'hands primaries to other nodes where that helps') }
@@ -159,7 +171,7 @@ function skewed({ cluster: { balance, concerns = [] }, rebalance }) {
 
 /** @param {Known} state */
 function rest({ table, members }) {
-  const holders = table.held.filter(n => n > 0).length, idle = (members?.nodes ?? []).filter(n => !n.copies && n.state !== 'down').map(n => n.node)
+  const holders = table.held.filter(n => n > 0).length, idle = (members?.nodes ?? []).filter(n => !n.copies && n.label !== 'down').map(n => n.node)
   const others = table.replicas - 1, groups = new Set((members?.nodes ?? []).flatMap(n => n.group ?? [])).size
   return { title: `${count(table.size, 'partition')} on ${count(holders, 'node')}${groups > 1 ? ` in ${groups} groups` : ''}`,
     text: `The hash of a key selects its partition. Each partition has a primary${others ? ` and ${count(others, 'more replica')}` : ', and no other replica'}${groups > 1 ? ', within one group if possible' : ''}. `
