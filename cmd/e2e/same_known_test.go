@@ -1,0 +1,148 @@
+package e2e
+
+import (
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+const unreleased = "Unreleased"
+
+// difference is a deliberate change of an answer. Its regular expressions select it, and an empty one matches everything.
+type difference struct {
+	section, words string // of CHANGELOG.md, which name it
+	reason         string // why it breaks no correct program
+
+	request, was, now string // see trial.String and observed.text
+	change            string // such as "answer.status: 200 → 400"
+}
+
+func (d *difference) explains(request, was, now, change string) bool {
+	for _, pair := range [][2]string{{d.change, change}, {d.request, request}, {d.was, was}, {d.now, now}} {
+		if !regexp.MustCompile("(?s)" + pair[0]).MatchString(pair[1]) {
+			return false
+		}
+	}
+	return true
+}
+
+// knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
+var knownDifferences = []difference{
+	{
+		section: unreleased, words: "A header is refused only if", reason: "the release refused the whole request",
+		was: `^answer: 400 [^\n]*(would not be stored|Kring-TTL is a header|Content-Range: a value|have no effect here)`,
+	},
+	{
+		section: unreleased, words: "A parameter, field or `Idempotency-Key` may appear twice", reason: "the release refused it",
+		was: `is given twice|_base64=?, not both|have a name twice`,
+	},
+	{
+		section: unreleased, words: "A parameter, field or `Idempotency-Key` may appear twice", reason: "likewise, in an answer without a body",
+		request: `^HEAD .*with a repeated parameter`, was: `^answer: 400`,
+	},
+	{
+		section: unreleased, words: "A line of a batch may have fields that cannot change its result", reason: "the release refused the line",
+		was: `(value|expires) is for put only|by is for incr only|ttl is for put, incr|complete and keys are for|only put stores|give ttl or expires`,
+	},
+	{
+		section: unreleased, words: "also succeeds if the key is gone", reason: "the key is absent, as the line asks, and no newer version is at risk",
+		request: `"op":"delete"[^\n]*"version"|listing [^\n]*"op":"delete"`, was: `does not exist[^\n]*precondition_failed`,
+	},
+	{
+		section: unreleased, words: "The puts of a batch store its `Kring-Meta-*`", reason: "a release either dropped the header, or refused it",
+		request: `/v1/batch.*Kring-Meta-Writer`, change: `header\.Kring-Meta-Writer: absent`,
+	},
+	{
+		section: unreleased, words: "New fields in REST", reason: "programs ignore fields that they do not know",
+		change: `\.(report\.down|progress\.label|lost_zones|silent): absent`,
+	},
+	{
+		section: "43400d19", words: "Batches and locks refuse `If-Match` and `If-None-Match`. Writes refuse `Kring-TTL`, `Content-Range`",
+		reason: "the write ignored what the header asked for", now: `Kring-TTL is a header|Content-Range: a value|have no effect here`,
+	},
+	{
+		section: "43400d19", words: "A line of a batch is refused if it would ignore a field", reason: "the line did something else than it asked for",
+		request: `"(expires|complete|keys|version|meta|meta_base64|content_type|content_encoding)"`,
+		now:     `expires is for put only|give ttl or expires|ttl and expires differ|only put stores|complete (and keys are|is) for|have a name twice|version is for`,
+	},
+	{
+		section: "43400d19", words: "it is now a condition", reason: "the line changed a newer version than it named",
+		request: `"version"|the listing`, now: `the current version is|has version`,
+	},
+	{
+		section: "43400d19", words: "it is now a condition", reason: "the line accepted an absent key for the version that it named",
+		request: `"op":"(incr|check)"[^\n]*"version"`, now: `does not exist[^\n]*precondition_failed`,
+	},
+	{
+		section: "43400d19", words: "A transaction honours `summary=` and `quiet=`", reason: "the answer had other lines than the request asked for",
+		request: `^POST /v1/batch\?(\S*atomic=true\S*(quiet|summary)=true|\S*(quiet|summary)=true\S*atomic=true)`, change: `^(answer|repeat)\.body`,
+	},
+	{
+		section: "43400d19", words: "`complete` or `keys` beside other fields", reason: "the release skipped an operation without an answer",
+		request: `"complete":true,[^\n]*"(key|prefix)"`, now: `bad_request`,
+	},
+	{section: "43400d19", words: "`GET /writablez`", reason: "a new route", request: `^GET /(writablez|\?|\n)`},
+	{section: "43400d19", words: "`kring groups` without arguments", reason: "it was an error", request: `^kring groups$`},
+	{section: "43400d19", words: "The gateway names the state of a node (`label`", reason: "a new field", change: `\.label: absent`},
+	// The list begins after dff0563d. Of the earlier changes, it knows only that additions are harmless.
+	{section: "dff0563d", words: "### Added", reason: "a new field or header", change: `: absent → `, was: `^answer: (2|3|exit 0)`, now: `^answer: (2|3|exit 0)`},
+	{
+		section: "dff0563d", words: "### Added", reason: "a new route, parameter, field or command",
+		was: `no_route|method_not_allowed|unknown query parameter|is not a field|op is \\"|^answer: exit 2`,
+	},
+}
+
+// differencesBetween returns the known differences of the sections after one release, up to another one.
+func differencesBetween(t *testing.T, from, upTo string) []difference {
+	var sections []string
+	for _, r := range releases(t) {
+		sections = append(sections, r.name)
+	}
+	sections = append(sections, unreleased)
+	sections = sections[slices.Index(sections, from)+1 : slices.Index(sections, upTo)+1]
+	return slices.DeleteFunc(slices.Clone(knownDifferences), func(d difference) bool { return !slices.Contains(sections, d.section) })
+}
+
+func TestChangelogNamesTheKnownDifferences(t *testing.T) {
+	text, err := os.ReadFile("../../CHANGELOG.md")
+	require.NoError(t, err)
+	sections := map[string]string{}
+	for _, section := range strings.Split(string(text), "\n## ")[1:] {
+		words := strings.Fields(section)
+		sections[words[0]] = strings.Join(words, " ")
+	}
+	for _, d := range knownDifferences {
+		require.True(t, d.words != "" && strings.Contains(sections[d.section], d.words), "the section %s lacks %q", d.section, d.words)
+		require.NotEmpty(t, d.reason, d.words)
+		require.NotEmpty(t, d.request+d.was+d.now+d.change, "%q would explain everything", d.words)
+	}
+}
+
+func TestComparisonFindsEachChange(t *testing.T) {
+	answer := func(status, header, body string) *observed {
+		o := &observed{fields: map[string]string{"answer.status": status}}
+		o.add("answer.header.Allow", header, true)
+		o.addBody("answer.body", []byte(body), true)
+		return o
+	}
+	was := answer("200", "GET", `{"key":"a","version":1}`)
+	for now, found := range map[*observed]bool{
+		answer("200", "GET", `{"version":7,"key":"a"}`):           false,
+		answer("200", "GET", `{"key":"a","version":1,"known":1}`): false,
+		answer("400", "GET", `{"key":"a","version":1}`):           true,
+		answer("200", "PUT", `{"key":"a","version":1}`):           true,
+		answer("200", "GET", `{"key":"b","version":1}`):           true,
+		answer("200", "GET", `{"key":"a","version":"1"}`):         true,
+		answer("200", "GET", `{"key":"a"}`):                       true,
+		answer("200", "GET", `{"key":"a","version":1,"new":1}`):   true,
+		answer("200", "GET", `{"key":"a","version":1} {"a":1}`):   true,
+	} {
+		c := &comparison{known: []difference{{change: `\.known: absent`}, {request: "^PUT"}}, found: map[string][]string{}}
+		c.compare("GET /", was, now)
+		require.Equal(t, found, len(c.found) > 0, "%v", now.fields)
+	}
+}
