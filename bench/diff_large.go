@@ -32,9 +32,10 @@ func leastWorse(f figure, a, b []*Result) float64 {
 		}
 		return values
 	}
-	before, seconds := newSample(typical(a)), newSample(secondsOr(a[0], f, badness))
+	each := secondsOr(a[0], f, badness)
+	before, seconds := newSample(typical(a)), newSample(each)
 	if len(a) == 1 {
-		before.variance, before.freedom = usualSpread*usualSpread+seconds.variance/float64(seconds.runs), seconds.freedom
+		before.variance, before.freedom = usualSpread*usualSpread+min(seconds.variance, typicalVariance(each))/float64(seconds.runs), seconds.freedom
 	}
 	shift := median(typical(b)) - before.mean
 	if half := ownMargin(before, usualSpread*usualSpread, len(b), largeChance); shift > max(half, math.Log(largeChange)) {
@@ -49,6 +50,18 @@ func leastWorse(f figure, a, b []*Result) float64 {
 		return shift - half
 	}
 	return 0
+}
+
+// typicalVariance estimates a variance from the median deviation. It ignores a few outliers, such as the first second of a run without
+// a warm-up.
+func typicalVariance(values []float64) float64 {
+	const deviationsPerMedian = 1.4826 // of a normal distribution
+	middle, deviations := median(values), make([]float64, len(values))
+	for i, v := range values {
+		deviations[i] = math.Abs(v - middle)
+	}
+	spread := deviationsPerMedian * median(deviations)
+	return spread * spread
 }
 
 // ownMargin returns how far the mean of so many other runs may lie from that of s by chance. usual is the assumed variance of a run.

@@ -192,6 +192,10 @@ func TestAWorseRunDoesNotExcuseItself(t *testing.T) {
 	assert.True(t, d.Regression, "two bad seconds")
 	assert.Greater(t, *d.Low, 1.0)
 
+	before, after = noisy(random, 1, 5, trouble{}), noisy(random, 1, 5, trouble{slower: 2.5})
+	before[0].Seconds[0].P99 *= 10
+	assert.True(t, diff(t, before, after, 0.05)["p99 (µs)"].Regression, "the first second is cold")
+
 	before, after = noisy(random, 3, 10, trouble{}), slices.Concat(noisy(random, 2, 10, trouble{slower: 2.5}), noisy(random, 1, 10, trouble{slower: 300}))
 	assert.True(t, diff(t, before, after, 0.05)["p99 (µs)"].Regression, "one run is far worse than the others")
 
