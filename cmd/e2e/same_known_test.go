@@ -37,11 +37,11 @@ var knownDifferences = []difference{
 		was: `^answer: 400 [^\n]*(would not be stored|Kring-TTL is a header|Content-Range: a value|have no effect here)`,
 	},
 	{
-		section: unreleased, words: "A parameter, field or `Idempotency-Key` may appear twice", reason: "the release refused it",
-		was: `is given twice|_base64=?, not both|have a name twice`,
+		section: unreleased, words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "the release refused it",
+		was: `is given twice|_base64=?, not both|have a name twice|must be \* or a list`,
 	},
 	{
-		section: unreleased, words: "A parameter, field or `Idempotency-Key` may appear twice", reason: "likewise, in an answer without a body",
+		section: unreleased, words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "likewise, in an answer without a body",
 		request: `^HEAD .*with a repeated parameter`, was: `^answer: 400`,
 	},
 	{
@@ -53,6 +53,10 @@ var knownDifferences = []difference{
 		request: `"op":"delete"[^\n]*"version"|listing [^\n]*"op":"delete"`, was: `does not exist[^\n]*precondition_failed`,
 	},
 	{
+		section: unreleased, words: "also succeeds if the key is gone", reason: "the line writes nothing, so it has no version and nothing to replay",
+		request: `Idempotency-Key.*("op":"delete"[^\n]*"version"|listing [^\n]*"op":"delete")`, change: `body\d\.(version|replayed): .* → absent`,
+	},
+	{
 		section: unreleased, words: "The puts of a batch store its `Kring-Meta-*`", reason: "a release either dropped the header, or refused it",
 		request: `/v1/batch.*Kring-Meta-Writer`, change: `header\.Kring-Meta-Writer: absent`,
 	},
@@ -62,7 +66,7 @@ var knownDifferences = []difference{
 	},
 	{
 		section: "43400d19", words: "Batches and locks refuse `If-Match` and `If-None-Match`. Writes refuse `Kring-TTL`, `Content-Range`",
-		reason: "the write ignored what the header asked for", now: `Kring-TTL is a header|Content-Range: a value|have no effect here`,
+		reason: "the write ignored what the header asked for", now: `Kring-TTL is a header|Content-Range: a value|have no effect here|"(error|detail)":"(line \d+: )?If-\S+ must be`,
 	},
 	{
 		section: "43400d19", words: "A line of a batch is refused if it would ignore a field", reason: "the line did something else than it asked for",

@@ -197,6 +197,7 @@ func (g *generator) request(d dice, r *route) *trial {
 			case "path":
 				tr.target = strings.Replace(tr.target, "{"+p.Name+"}", value, 1)
 			case "header":
+				tr.doubled = tr.doubled || slices.Contains(tr.headers, p.Name+": "+value)
 				tr.headers = append(tr.headers, p.Name+": "+value)
 			default:
 				tr.doubled = tr.doubled || slices.ContainsFunc(query, func(other string) bool { return strings.HasPrefix(other, p.Name+"=") })

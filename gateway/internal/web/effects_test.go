@@ -214,6 +214,10 @@ func TestRepeatsPassUnlessTheyDiffer(t *testing.T) {
 		text, refused := h.outcome(map[bool]string{true: "GET", false: "DELETE"}[test.header == "A: b"], test.target, "", "Idempotency-Key: a", test.header)
 		assert.Equal(t, test.refused, refused, "%+v: %s", test, text)
 	}
+	for second, want := range map[string]bool{"If-Match: *": false, `If-Match: "1"`: true} {
+		text, refused := h.outcome("DELETE", "/v1/kv/k", "", "If-Match: *", second)
+		assert.Equal(t, want, refused, text)
+	}
 }
 
 func TestThePutsOfABatchStoreTheMetadataOfItsHeaders(t *testing.T) {

@@ -30,6 +30,9 @@ func parseTags(name string, lines []string) (tagList, error) {
 	if !list.Present {
 		return list, nil
 	}
+	if !differ(lines) { // "*" twice is no list
+		lines = lines[:1]
+	}
 	rest := strings.Join(lines, ",")
 	if strings.Trim(rest, " \t") == "*" {
 		list.Any = true
