@@ -17,14 +17,15 @@ import (
 	"github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 // periodsIn returns the periods in the JSON of kring backup list; nil if the text is something else.
-func periodsIn(text string) []backup.Period {
-	var listed struct{ Periods []backup.Period }
+func periodsIn(text string) []readback.Period {
+	var listed struct{ Periods []readback.Period }
 	if json.Unmarshal([]byte(text), &listed) != nil {
 		return nil
 	}
@@ -77,11 +78,11 @@ func TestStream(t *testing.T) {
 	for i := range restores {
 		at := began.Add(time.Second + rand.N(ended.Sub(began)-time.Second)).Truncate(time.Second)
 		prefix := fmt.Sprintf("restored/%d/", i)
-		result := decoded[backup.Restored](t, s.ok(t, "restore", s.target, "--at", backup.Stamp(at), "--prefix", livePrefix, "--to-prefix", prefix,
+		result := decoded[readback.Restored](t, s.ok(t, "restore", s.target, "--at", archive.Stamp(at), "--prefix", livePrefix, "--to-prefix", prefix,
 			fmt.Sprint("--extend-ttl=", i%2 == 0), "-o", "json"))
 		require.False(t, result.Moment.After(at))
 		require.Empty(t, result.NotRestored)
-		require.NoError(t, load.checkMoment(t.Context(), s.redis, prefix, result.Moment, result.Moment), "at %s", backup.Stamp(result.Moment))
+		require.NoError(t, load.checkMoment(t.Context(), s.redis, prefix, result.Moment, result.Moment), "at %s", archive.Stamp(result.Moment))
 		lasting, err := s.redis.Keys(t.Context(), prefix+"kept/*").Result()
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, int(result.Written+result.Expired)-len(lasting), load.unexpired(result.Moment), "keys with a TTL")

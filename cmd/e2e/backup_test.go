@@ -12,6 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/ring"
 )
@@ -90,11 +92,11 @@ func undoDelete(t *testing.T, o *operated, dir string) {
 	o.ok(t, "put", ten+"2", "newer")
 	require.Contains(t, o.ok(t, "backup", dir, "--keep", "2"), "old backups deleted: 2")
 	restore := func(flags ...string) [3]int64 {
-		r := decoded[backup.Restored](t, o.ok(t, append([]string{"restore", dir, "--prefix", ten, "-o", "json"}, flags...)...))
+		r := decoded[readback.Restored](t, o.ok(t, append([]string{"restore", dir, "--prefix", ten, "-o", "json"}, flags...)...))
 		return [3]int64{r.Written, r.Kept, r.Replaced}
 	}
 	o.fails(t, "--merge adds the missing ones", "restore", dir, "--prefix", ten)
-	at := "--at=" + backup.Stamp(taken.Moment)
+	at := "--at=" + archive.Stamp(taken.Moment)
 	require.Equal(t, [3]int64{0, 9, 0}, restore("--merge"), "the newest backup has the delete")
 	require.Equal(t, [3]int64{10, 0, 9}, restore(at, "--overwrite", "--dry-run"))
 	require.Equal(t, [3]int64{1, 9, 0}, restore(at, "--merge"))

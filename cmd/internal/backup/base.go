@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -18,7 +19,7 @@ type obstacle struct{ error }
 func obstaclef(format string, args ...any) error { return obstacle{fmt.Errorf(format, args...)} }
 
 // chooseBase returns the manifest with which the backup begins: the checkpoint, the files of the last backup, or none.
-func (r *taker) chooseBase(ctx context.Context, c *catalog) (*manifest, error) {
+func (r *taker) chooseBase(ctx context.Context, c *archive.Catalog) (*archive.Manifest, error) {
 	at, err := r.cluster.Positions(ctx, false)
 	if err != nil {
 		return nil, err
@@ -33,11 +34,11 @@ func (r *taker) chooseBase(ctx context.Context, c *catalog) (*manifest, error) {
 		m.Starts = r.starts
 		return m, nil
 	}
-	m := &manifest{
-		Cluster: r.id, After: c.lastOrder(), Partitions: make([]position, len(at.GetPartitions())), Starts: r.starts, PublicKeys: r.PublicKeys.Names(),
+	m := &archive.Manifest{
+		Cluster: r.id, After: c.LastOrder(), Partitions: make([]archive.Position, len(at.GetPartitions())), Starts: r.starts, PublicKeys: r.PublicKeys.Names(),
 	}
-	last := c.last()
-	if last == nil || r.Full || last.m != nil && (last.m.Increments >= maxIncrements || last.m.bytes() > 2*last.m.FullBytes) {
+	last := c.Last()
+	if last == nil || r.Full || last.Manifest != nil && (last.Manifest.Increments >= maxIncrements || last.Manifest.Bytes() > 2*last.Manifest.FullBytes) {
 		return m, nil
 	}
 	switch err := r.checkBase(ctx, last, at); {
@@ -46,28 +47,28 @@ func (r *taker) chooseBase(ctx context.Context, c *catalog) (*manifest, error) {
 	case err != nil:
 		return nil, err
 	default:
-		m.Increments, m.FullBytes, m.Files, m.Partitions = last.m.Increments+1, last.m.FullBytes, last.m.Files, last.m.Partitions
+		m.Increments, m.FullBytes, m.Files, m.Partitions = last.Manifest.Increments+1, last.Manifest.FullBytes, last.Manifest.Files, last.Manifest.Partitions
 	}
 	return m, nil
 }
 
 // resume returns the checkpoint if the backup can continue it; nil: there is none. It reads the files that the
 // interrupted runs have written.
-func (r *taker) resume(ctx context.Context, c *catalog, at *kringv1.BackupPositions) (*manifest, error) {
-	m, err := c.checkpoint(ctx)
+func (r *taker) resume(ctx context.Context, c *archive.Catalog, at *kringv1.BackupPositions) (*archive.Manifest, error) {
+	m, err := c.Checkpoint(ctx)
 	if err != nil && ctx.Err() == nil {
 		err = obstacle{err}
 	}
 	if err != nil || m == nil || r.Full && m.Increments > 0 {
 		return nil, err
 	}
-	if err := m.checkListing(c.sizes); err != nil {
+	if err := m.CheckListing(c.Sizes); err != nil {
 		return nil, obstacle{err}
 	}
 	if err := r.proveContinuation(ctx, m, at); err != nil {
 		return nil, err
 	}
-	problems, err := c.readFiles(ctx, r.Common, m.newFiles())
+	problems, err := c.ReadFiles(ctx, r.Common, m.NewFiles())
 	if err != nil {
 		return nil, err
 	}
@@ -78,32 +79,32 @@ func (r *taker) resume(ctx context.Context, c *catalog, at *kringv1.BackupPositi
 }
 
 // checkBase returns an obstacle unless an increment can build on a backup.
-func (r *taker) checkBase(ctx context.Context, base *Info, at *kringv1.BackupPositions) error {
-	if base.State != Complete {
-		return obstacle{base.err}
+func (r *taker) checkBase(ctx context.Context, base *archive.Info, at *kringv1.BackupPositions) error {
+	if base.State != archive.Complete {
+		return obstacle{base.Err}
 	}
-	if err := r.proveContinuation(ctx, base.m, at); err != nil {
+	if err := r.proveContinuation(ctx, base.Manifest, at); err != nil {
 		return err
 	}
 	// If machines return to a snapshot with their memory, the processes and epochs are the old ones.
-	if notes, err := r.notes(); err == nil && time.UnixMilli(notes.GetNewestUnixMillis()).Before(base.Moment.Add(-clockSlack)) {
-		return obstaclef("the coordinators do not remember the backup of %s", Stamp(base.Moment))
+	if notes, err := r.notes(); err == nil && time.UnixMilli(notes.GetNewestUnixMillis()).Before(base.Moment.Add(-archive.ClockSlack)) {
+		return obstaclef("the coordinators do not remember the backup of %s", archive.Stamp(base.Moment))
 	}
 	return nil
 }
 
 // proveContinuation returns an obstacle unless the log of every partition provably continues m. It renews m's marks.
-func (r *taker) proveContinuation(ctx context.Context, m *manifest, at *kringv1.BackupPositions) error {
+func (r *taker) proveContinuation(ctx context.Context, m *archive.Manifest, at *kringv1.BackupPositions) error {
 	switch {
 	case m.Cluster != r.id || len(m.Partitions) != len(at.GetPartitions()):
 		return obstaclef("the earlier one is of another cluster")
 	case !slices.Equal(m.PublicKeys, r.PublicKeys.Names()):
 		return obstaclef("the encryption has changed")
 	}
-	survived := m.Starts.survive(r.starts)
-	return each(ctx, r.Parallel, len(m.Partitions), func(ctx context.Context, i int) error {
+	survived := m.Starts.Survive(r.starts)
+	return archive.Each(ctx, r.Parallel, len(m.Partitions), func(ctx context.Context, i int) error {
 		p, now := &m.Partitions[i], at.Partitions[i]
-		switch same := p.leadsTo(now) && p.samePrimary(now); {
+		switch same := p.LeadsTo(now) && p.SamePrimary(now); {
 		case p.Seq == 0:
 			return nil
 		case p.Epoch == 0:
@@ -113,7 +114,7 @@ func (r *taker) proveContinuation(ctx context.Context, m *manifest, at *kringv1.
 		case same && p.Mark != nil && p.Seq == now.GetSeq(): // the process that made the mark has logged nothing since
 			return nil
 		}
-		proven, err := p.probe(ctx, r.cluster, r.id, now)
+		proven, err := p.Probe(ctx, r.cluster, r.id, now)
 		if err == nil && !proven {
 			err = obstaclef("partition %d cannot prove that its log continues the earlier one: its primary or its disks have changed", i)
 		}

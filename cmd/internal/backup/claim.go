@@ -6,73 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strconv"
 	"strings"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
-
-// series names a file that is overwritten. In a target that forbids overwrites, each new content gets the next number.
-type series struct{ stem, extension string }
-
-var (
-	claims           = series{"writer", ""}
-	continuousClaims = series{"streamer", ""} // a backup beside a continuous backup does not stop it
-	checkpoints      = series{"unfinished", ".json"}
-)
-
-func (s series) name(number int) string {
-	if number == 0 {
-		return s.stem + s.extension
-	}
-	return s.stem + "-" + strconv.Itoa(number) + s.extension
-}
-
-func (s series) number(name string) (int, bool) {
-	n, err := strconv.Atoi(strings.TrimSuffix(strings.TrimPrefix(name, s.stem+"-"), s.extension))
-	if err != nil || n < 0 {
-		n = 0
-	}
-	return n, name == s.name(n)
-}
-
-func (s series) has(name string) bool {
-	_, ok := s.number(name)
-	return ok
-}
-
-// newest returns the file of the series that counts in a listing.
-func (s series) newest(sizes map[string]int64) slot {
-	newest := slot{series: s}
-	for name := range sizes {
-		if n, ok := s.number(name); ok {
-			newest.at, newest.exists = max(newest.at, n), true
-		}
-	}
-	return newest
-}
-
-// slot is the newest file of a series.
-type slot struct {
-	series
-	at        int
-	exists    bool
-	immutable bool // the target has refused an overwrite
-}
-
-func (s *slot) file() string { return s.name(s.at) }
-
-func (s *slot) put(ctx context.Context, t target.Target, data []byte) error {
-	if !s.immutable {
-		err := t.Put(ctx, s.file(), data)
-		if !s.exists || !errors.Is(err, target.ErrRefused) {
-			s.exists = s.exists || err == nil
-			return err
-		}
-	}
-	s.at, s.immutable = s.at+1, true
-	return t.Put(ctx, s.file(), data)
-}
 
 // A claim's text ends with claimSuffix if the names of its run's data files begin with its first runLetters.
 const (
@@ -85,13 +23,13 @@ const (
 // needs no timeout after a crash.
 type claim struct {
 	target target.Target
-	slot   slot
+	slot   archive.Slot
 	text   string
 }
 
-func newClaim(ctx context.Context, t target.Target, of series, sizes map[string]int64) (*claim, error) {
-	c := &claim{target: t, slot: of.newest(sizes), text: rand.Text() + claimSuffix}
-	if err := c.slot.put(ctx, t, []byte(c.text)); err != nil {
+func newClaim(ctx context.Context, t target.Target, of archive.Series, sizes map[string]int64) (*claim, error) {
+	c := &claim{target: t, slot: of.Newest(sizes), text: rand.Text() + claimSuffix}
+	if err := c.slot.Put(ctx, t, []byte(c.text)); err != nil {
 		return nil, err
 	}
 	return c, c.check(ctx)
@@ -103,7 +41,7 @@ func (c *claim) check(ctx context.Context) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%s has lost its files during the backup: check that its disk is mounted (%w)", c.target, err)
-	case err == nil && text != c.text && c.slot.series == continuousClaims:
+	case err == nil && text != c.text && c.slot.Series == archive.ContinuousClaims:
 		return fmt.Errorf("%w %s", ErrSuperseded, c.target)
 	case err == nil && text != c.text:
 		return fmt.Errorf("a newer kring backup has taken over %s", c.target)
@@ -112,12 +50,12 @@ func (c *claim) check(ctx context.Context) error {
 }
 
 // readClaim returns the text of the claim in a slot; empty if there is a later slot.
-func readClaim(ctx context.Context, t target.Target, s slot) (string, error) {
-	b, err := t.Get(ctx, s.file(), 0, maxClaimBytes)
+func readClaim(ctx context.Context, t target.Target, s archive.Slot) (string, error) {
+	b, err := t.Get(ctx, s.File(), 0, maxClaimBytes)
 	if err != nil {
 		return "", err
 	}
-	if _, err := t.Get(ctx, s.name(s.at+1), 0, 1); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, target.ErrRefused) {
+	if _, err := t.Get(ctx, s.Name(s.At+1), 0, 1); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, target.ErrRefused) {
 		return "", err // a bucket may deny access to what does not exist
 	}
 	return string(b), nil

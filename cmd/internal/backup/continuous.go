@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -20,7 +21,7 @@ import (
 
 // ContinuousCluster is what a continuous backup needs of a cluster. rest.Backups implements it.
 type ContinuousCluster interface {
-	Cluster
+	archive.Cluster
 	// Cut returns exact positions. Unlike Positions, it makes no node keep more of its log.
 	Cut(ctx context.Context) (*kringv1.BackupPositions, error)
 	ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*kringv1.LogPages, error)
@@ -80,8 +81,8 @@ type continuous struct {
 	toRead, toWrite chan struct{} // wake the loops
 
 	mu    sync.Mutex
-	base  *manifest // the newest backup of the period; nil: none has begun
-	doubt error     // of the last audit
+	base  *archive.Manifest // the newest backup of the period; nil: none has begun
+	doubt error             // of the last audit
 }
 
 // Continuous saves every change of the keys in a target, and takes backups beside that. When ctx ends, it takes a last cut. It
@@ -137,15 +138,15 @@ func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, 
 	if _, err := c.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id}); err != nil { // the cluster may not serve continuous backups
 		return nil, err
 	}
-	if s.claim, err = newClaim(ctx, t, continuousClaims, backups.sizes); err != nil {
+	if s.claim, err = newClaim(ctx, t, archive.ContinuousClaims, backups.Sizes); err != nil {
 		return nil, err
 	}
 	s.cuts.cluster, s.cuts.say, s.out.target, s.out.claim = c, o.Say, t, s.claim
 	// The earlier continuous backup may have begun a folder before the claim.
-	if backups, err = readCatalog(ctx, t, o.Common, timeOf(at.GetUnixMillis())); err != nil {
+	if backups, err = archive.ReadCatalog(ctx, t, o.Common, archive.TimeOf(at.GetUnixMillis())); err != nil {
 		return nil, err
 	}
-	if s.named, err = identify(ctx, t, backups.sizes); err != nil {
+	if s.named, err = identify(ctx, t, backups.Sizes); err != nil {
 		return nil, err
 	}
 	if err := s.endPeriod(s.resume(ctx, backups)); err != nil {
@@ -155,42 +156,42 @@ func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, 
 }
 
 // resume continues after the last segment of the newest backup. The next step proves that the logs continue there.
-func (s *continuous) resume(ctx context.Context, c *catalog) error {
-	ch, ok := c.lastChain()
+func (s *continuous) resume(ctx context.Context, c *archive.Catalog) error {
+	ch, ok := c.LastChain()
 	switch {
-	case ch.base == nil:
+	case ch.Base == nil:
 		return nil
-	case !ok || ch.base.Cluster != s.id:
+	case !ok || ch.Base.Cluster != s.id:
 		return obstaclef("another cluster has used the target")
-	case ch.base.State != Complete:
-		return obstacle{ch.base.err}
-	case !slices.Equal(ch.base.m.PublicKeys, s.PublicKeys.Names()):
+	case ch.Base.State != archive.Complete:
+		return obstacle{ch.Base.Err}
+	case !slices.Equal(ch.Base.Manifest.PublicKeys, s.PublicKeys.Names()):
 		return obstaclef("the encryption has changed")
 	}
-	end, err := c.end(ctx)
+	end, err := c.End(ctx)
 	if err != nil {
 		return err
 	}
-	ch.path[len(ch.path)-1] = end // the earlier continuous backup may still add segments
-	t, err := c.readTip(ctx, ch, segmentName{})
-	if errors.Is(err, ErrDamaged) || errors.Is(err, target.ErrArchived) {
+	ch.Path[len(ch.Path)-1] = end // the earlier continuous backup may still add segments
+	t, err := readTip(ctx, c, ch)
+	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, target.ErrArchived) {
 		return obstacle{err}
 	}
 	if err != nil {
 		return err
 	}
-	s.begin(ch.base.m, t, end, newFolderID())
+	s.begin(ch.Base.Manifest, t, end, archive.NewFolderID())
 	if err := cmp.Or(s.out.flush(ctx), s.cuts.restart(func() error { return nil })); err != nil {
 		return err
 	}
 	s.TakeOver = false
-	s.Say(fmt.Sprintf("resuming the continuous backup in %s after %s", s.target, Stamp(timeOf(t.moment))))
+	s.Say(fmt.Sprintf("resuming the continuous backup in %s after %s", s.target, archive.Stamp(archive.TimeOf(t.moment))))
 	s.OnBegin(s.id)
 	return nil
 }
 
 // begin continues the continuous backup after t in a new folder. The target has it up to end.
-func (s *continuous) begin(base *manifest, t *tip, end stretch, folder string) {
+func (s *continuous) begin(base *archive.Manifest, t *tip, end archive.Stretch, folder string) {
 	s.reading.Lock()
 	defer s.reading.Unlock()
 	s.tip = t
@@ -221,7 +222,7 @@ func (s *continuous) endPeriod(err error) error {
 	}
 	s.Say(fmt.Sprintf("the period has ended, because %v. A backup begins the next one, and no moment is saved until then", err))
 	s.tip, s.base, s.doubt = nil, nil, nil
-	s.out.reset(new(tip), stretch{folder: noFolder})
+	s.out.reset(new(tip), archive.Stretch{Folder: archive.NoFolder})
 	return s.cuts.restart(nil)
 }
 
@@ -285,7 +286,7 @@ func (s *continuous) stop(ctx context.Context) error {
 			if last, err = s.step(ctx, true); err == nil {
 				_, err = s.audit(ctx)
 			}
-			if errors.Is(err, ErrDamaged) {
+			if errors.Is(err, archive.ErrDamaged) {
 				return final{err}
 			}
 			return err
@@ -300,7 +301,7 @@ func (s *continuous) stop(ctx context.Context) error {
 	if _, err := s.report(limited, last.GetUnixMillis(), s.out.savedFence()); err != nil {
 		s.Say(fmt.Sprintf("kring status does not show the last moment: %v", err))
 	}
-	s.Say(fmt.Sprintf("the continuous backup has ended, and %s has all writes up to %s", s.target, Stamp(timeOf(last.GetUnixMillis()))))
+	s.Say(fmt.Sprintf("the continuous backup has ended, and %s has all writes up to %s", s.target, archive.Stamp(archive.TimeOf(last.GetUnixMillis()))))
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -18,7 +19,7 @@ var (
 
 // AbandonContinuous tells the coordinators to no longer expect the continuous backup into a target. locations are the ways to write that
 // target. Without any, it means the only continuous backup, or that of an older release, which has no name.
-func AbandonContinuous(ctx context.Context, c Cluster, locations ...string) error {
+func AbandonContinuous(ctx context.Context, c archive.Cluster, locations ...string) error {
 	notes, err := c.Note(ctx, &kringv1.NoteBackupRequest{})
 	if err != nil {
 		return err
@@ -32,10 +33,10 @@ func AbandonContinuous(ctx context.Context, c Cluster, locations ...string) erro
 	}
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	req := &kringv1.NoteBackupRequest{ForgetStream: true}
-	i := slices.IndexFunc(locations, func(location string) bool { return slices.Contains(names, TargetName(location)) })
+	i := slices.IndexFunc(locations, func(location string) bool { return slices.Contains(names, archive.TargetName(location)) })
 	switch {
 	case i >= 0:
-		req.StreamTarget = &kringv1.StreamTarget{Name: TargetName(locations[i])}
+		req.StreamTarget = &kringv1.StreamTarget{Name: archive.TargetName(locations[i])}
 	case len(locations) > 0 && len(names) > 0:
 		return fmt.Errorf("%w into %s, but into %s", ErrNoContinuous, locations[0], strings.Join(names, ", "))
 	case len(names) > 1 && names[0] != "":

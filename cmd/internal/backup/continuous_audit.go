@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 )
 
 const (
@@ -38,12 +38,12 @@ func (s *continuous) auditLoop(ctx context.Context) error {
 		s.mu.Unlock()
 		wait = auditEvery
 		switch {
-		case news && errors.Is(err, ErrDamaged):
+		case news && errors.Is(err, archive.ErrDamaged):
 			s.Say(fmt.Sprintf("warning: the newest moments cannot be restored, because %v. A backup now begins a new period", err))
 		case news:
 			s.Say(fmt.Sprintf("warning: the continuous backup cannot check its files, and tries again: %v", err))
 		}
-		if err != nil && !errors.Is(err, ErrDamaged) {
+		if err != nil && !errors.Is(err, archive.ErrDamaged) {
 			wait = retryAuditAfter
 		}
 	}
@@ -52,12 +52,12 @@ func (s *continuous) auditLoop(ctx context.Context) error {
 
 // audit returns ErrDamaged unless the target lists every file that a restore of the newest saved moment needs. It also
 // returns the backup with which that restore begins.
-func (s *continuous) audit(ctx context.Context) (*manifest, error) {
+func (s *continuous) audit(ctx context.Context) (*archive.Manifest, error) {
 	s.mu.Lock()
 	base := s.base
 	s.mu.Unlock()
 	_, end := s.out.saved()
-	if err := checkContinuousClaim(ctx, s.claim); err != nil || base == nil || end.folder == noFolder {
+	if err := checkContinuousClaim(ctx, s.claim); err != nil || base == nil || end.Folder == archive.NoFolder {
 		return base, err
 	}
 	sizes, err := s.target.List(ctx)
@@ -65,24 +65,24 @@ func (s *continuous) audit(ctx context.Context) (*manifest, error) {
 		return base, err
 	}
 	for name := range sizes {
-		if strings.HasPrefix(name, successorPrefix) && strings.HasSuffix(name, end.suffix()) {
+		if strings.HasPrefix(name, archive.SuccessorPrefix) && strings.HasSuffix(name, end.Suffix()) {
 			s.mustWrite.Store(true) // a segment shows that this cluster is alive, and so keeps its target
 		}
 	}
-	if !listed(sizes, manifestName(base.Moment)) {
-		return base, damaged(manifestName(base.Moment), "it is missing")
+	if !archive.Listed(sizes, archive.ManifestName(base.Moment)) {
+		return base, archive.Damagef(archive.ManifestName(base.Moment), "it is missing")
 	}
-	if err := base.checkListing(sizes); err != nil {
+	if err := base.CheckListing(sizes); err != nil {
 		return base, err
 	}
-	c := &catalog{target: s.target, sizes: sizes, backups: []*Info{new(base.info())}}
-	ch := c.chains()[0]
-	last := slices.IndexFunc(ch.path, func(s stretch) bool { return s.folder == end.folder })
-	if last < 0 || !ch.live {
-		return base, damaged(folderPath(end.folder), "the marker of this folder or of an earlier one is missing")
+	c := &archive.Catalog{Target: s.target, Sizes: sizes, Backups: []*archive.Info{new(base.Info())}}
+	ch := c.Chains()[0]
+	last := slices.IndexFunc(ch.Path, func(s archive.Stretch) bool { return s.Folder == end.Folder })
+	if last < 0 || !ch.Live {
+		return base, archive.Damagef(archive.FolderPath(end.Folder), "the marker of this folder or of an earlier one is missing")
 	}
-	ch.path = append(ch.path[:last], end)
-	for _, err := range c.segments(ctx, ch) {
+	ch.Path = append(ch.Path[:last], end)
+	for _, err := range c.Segments(ctx, ch) {
 		if err != nil {
 			return base, err
 		}
@@ -100,10 +100,10 @@ func checkContinuousClaim(ctx context.Context, c *claim) error {
 	switch sizes, failure := c.target.List(ctx); {
 	case failure != nil:
 		return failure
-	case listed(sizes, c.slot.file()): // the disk has just returned
+	case archive.Listed(sizes, c.slot.File()): // the disk has just returned
 		return c.check(ctx)
-	case len(moments(sizes)) > 0:
-		return final{fmt.Errorf("the file %s has disappeared from %s", c.slot.file(), c.target)}
+	case len(archive.Moments(sizes)) > 0:
+		return final{fmt.Errorf("the file %s has disappeared from %s", c.slot.File(), c.target)}
 	}
 	return fmt.Errorf("%s: %w", c.target, target.ErrVanished)
 }
@@ -111,29 +111,15 @@ func checkContinuousClaim(ctx context.Context, c *claim) error {
 // identify returns the name under which the coordinators watch a target. Its random ID tells two targets apart that have the
 // same path on different machines.
 func identify(ctx context.Context, t target.Target, sizes map[string]int64) (*kringv1.StreamTarget, error) {
-	named := &kringv1.StreamTarget{Name: TargetName(t.String())}
+	named := &kringv1.StreamTarget{Name: archive.TargetName(t.String())}
 	for _, name := range slices.Sorted(maps.Keys(sizes)) {
-		if id, ok := strings.CutPrefix(name, identityPrefix); ok && len(id) == identityLetters {
+		if id, ok := strings.CutPrefix(name, archive.IdentityPrefix); ok && len(id) == archive.IdentityLetters {
 			named.Id = strings.ToValidUTF8(id, "?")
 			return named, nil
 		}
 	}
-	named.Id = rand.Text()[:identityLetters]
-	return named, t.Put(ctx, identityPrefix+named.Id, nil)
-}
-
-// TargetName returns a location as the coordinators note it: printable, and shortened at its beginning.
-func TargetName(location string) string {
-	name := strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f {
-			return '?'
-		}
-		return r
-	}, location)
-	if len(name) > ring.MaxTargetNameBytes {
-		name = "..." + name[len(name)-ring.MaxTargetNameBytes+3:]
-	}
-	return strings.ToValidUTF8(name, "")
+	named.Id = rand.Text()[:archive.IdentityLetters]
+	return named, t.Put(ctx, archive.IdentityPrefix+named.Id, nil)
 }
 
 // reportLoop tells the coordinators how far the continuous backup is. The continuous backup continues without them.
@@ -143,7 +129,7 @@ func (s *continuous) reportLoop(ctx context.Context) error {
 	for failed := false; backoff.Pause(ctx, cutEvery); {
 		saved, _ := s.out.saved()
 		fence := s.out.savedFence()
-		if !s.proven() || timeOf(saved).Sub(timeOf(reported)).Abs() < reportEvery && fence == reportedFence {
+		if !s.proven() || archive.TimeOf(saved).Sub(archive.TimeOf(reported)).Abs() < reportEvery && fence == reportedFence {
 			continue
 		}
 		notes, err := s.report(ctx, saved, fence)
@@ -159,5 +145,5 @@ func (s *continuous) reportLoop(ctx context.Context) error {
 }
 
 func (s *continuous) report(ctx context.Context, saved int64, fence uint64) (*kringv1.BackupNotes, error) {
-	return noteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{StreamUnixMillis: saved, StreamTarget: s.named, ReadOnlyFence: fence})()
+	return archive.NoteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{StreamUnixMillis: saved, StreamTarget: s.named, ReadOnlyFence: fence})()
 }

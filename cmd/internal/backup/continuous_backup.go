@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -45,11 +46,11 @@ func (s *continuous) backupDue() bool {
 	defer s.reading.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.tip == nil || errors.Is(s.doubt, ErrDamaged) {
+	if s.tip == nil || errors.Is(s.doubt, archive.ErrDamaged) {
 		return true
 	}
-	age := timeOf(s.tip.moment).Sub(s.base.Moment)
-	idle := slices.EqualFunc(s.tip.positions, s.base.Partitions, func(a, b position) bool { return a.Seq == b.Seq })
+	age := archive.TimeOf(s.tip.moment).Sub(s.base.Moment)
+	idle := slices.EqualFunc(s.tip.positions, s.base.Partitions, func(a, b archive.Position) bool { return a.Seq == b.Seq })
 	return age >= s.Every && (!idle || age >= idleBackupEvery)
 }
 
@@ -79,7 +80,7 @@ func (b *cutBackup) Positions(ctx context.Context, exact bool) (at *kringv1.Back
 	if !exact {
 		return s.cluster.Positions(ctx, false)
 	}
-	b.folder = newFolderID()
+	b.folder = archive.NewFolderID()
 	if !s.begun() { // the cuts after this one wait until the backup is complete
 		s.cuts.setEarly(true)
 		return untilWhole(ctx, func() (*kringv1.BackupPositions, error) {
@@ -106,11 +107,11 @@ func (b *cutBackup) folderID() string {
 
 // complete is called when the manifest is in the target. A new period does not wait for the pruning, which may take longer than
 // the logs last.
-func (b *cutBackup) complete(ctx context.Context, m *manifest) {
+func (b *cutBackup) complete(ctx context.Context, m *archive.Manifest) {
 	s := b.continuous
 	s.TakeOver = false
 	s.mu.Lock()
-	begins := s.base == nil || errors.Is(s.doubt, ErrDamaged)
+	begins := s.base == nil || errors.Is(s.doubt, archive.ErrDamaged)
 	first := s.base == nil
 	if !first {
 		s.base, s.doubt = m, nil
@@ -118,13 +119,13 @@ func (b *cutBackup) complete(ctx context.Context, m *manifest) {
 	s.mu.Unlock()
 	if first {
 		s.cuts.setEarly(false)
-		s.begin(m, newTip(m), stretch{folder: noFolder}, b.folder)
+		s.begin(m, newTip(m), archive.Stretch{Folder: archive.NoFolder}, b.folder)
 		if err := s.out.flush(ctx); err != nil && ctx.Err() == nil {
 			s.Say(fmt.Sprintf("the continuous backup cannot begin its folder yet: %v", err))
 		}
 		s.OnBegin(s.id)
 	}
 	if begins {
-		s.Say(fmt.Sprintf("a period begins at %s: the continuous backup now saves the changes of every second", Stamp(m.Moment)))
+		s.Say(fmt.Sprintf("a period begins at %s: the continuous backup now saves the changes of every second", archive.Stamp(m.Moment)))
 	}
 }

@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/backoff"
 )
@@ -49,9 +51,9 @@ type live struct {
 }
 
 func runLive(t *testing.T, test func(t *testing.T, l *live)) {
-	_, err := compress(nil) // the encoder must not belong to the bubble
+	_, err := archive.Compress(nil) // the encoder must not belong to the bubble
 	require.NoError(t, err)
-	_, err = decompress("", nil)
+	_, err = archive.Decompress("", nil)
 	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) {
 		l := &live{streamed: streamed{t: t, c: newModel("source", 2, 1), to: newMemory()}, ended: make(chan error, 1)}
@@ -111,7 +113,7 @@ func (l *live) requireNoGap() {
 	require.Len(l.t, l.periods(true), 1)
 	cuts := slices.Sorted(maps.Keys(l.c.moments))
 	for i := 1; i < len(cuts); i += len(cuts) / 5 {
-		l.requireMoments([]time.Time{timeOf(cuts[i])})
+		l.requireMoments([]time.Time{archive.TimeOf(cuts[i])})
 	}
 	l.requireNewest()
 }
@@ -125,7 +127,7 @@ func TestAbsentTargetCostsNoSecond(t *testing.T) {
 			began := time.Now()
 			l.busy(2 * time.Minute)
 			l.locked(func() {
-				require.False(t, timeOf(l.c.streamed).After(began.Add(time.Second)), "nothing counts as saved")
+				require.False(t, archive.TimeOf(l.c.streamed).After(began.Add(time.Second)), "nothing counts as saved")
 				trimLogs(l.c) // the stream has read them
 			})
 			l.shaky.absent.Store(false)
@@ -139,7 +141,7 @@ func TestStreamKeepsUpWithASlowTarget(t *testing.T) {
 	runLive(t, func(t *testing.T, l *live) {
 		l.shaky.delay.Store(int64(4 * time.Second))
 		l.busy(3 * time.Minute)
-		l.locked(func() { require.WithinDuration(t, time.Now(), timeOf(l.c.streamed), 30*time.Second) })
+		l.locked(func() { require.WithinDuration(t, time.Now(), archive.TimeOf(l.c.streamed), 30*time.Second) })
 		l.shaky.delay.Store(0)
 		l.busy(10 * time.Second)
 		l.requireNoGap()
@@ -158,7 +160,7 @@ func TestWaitingCutsAreBounded(t *testing.T) {
 		more, err := s.readNext(t.Context())
 		require.NoError(t, err)
 		require.False(t, more)
-		moments = append(moments, timeOf(c.UnixMillis))
+		moments = append(moments, archive.TimeOf(c.UnixMillis))
 		require.LessOrEqual(t, len(moments), maxWaitingCuts)
 	}
 	s.out.bytes -= outboxBytes
@@ -180,7 +182,7 @@ func TestCutOffBatch(t *testing.T) {
 		s.to.arm(calls)
 		done = s.out.flush(t.Context()) == nil
 		s.to.armed = false
-		require.Equal(t, Complete, s.periods(true)[0].State)
+		require.Equal(t, archive.Complete, s.periods(true)[0].State)
 		s.restart()
 		s.requireMoments(s.seconds(1))
 	}
@@ -251,7 +253,7 @@ func TestRunningStreamNoticesLostFiles(t *testing.T) {
 			l.to.mu.Unlock()
 			defer l.to.mu.Lock()
 			verified, listed := l.periods(true)[0], l.periods(false)[0]
-			require.Equal(l.t, []any{Damaged, verified.To}, []any{listed.State, listed.To}, "list agrees with verify")
+			require.Equal(l.t, []any{archive.Damaged, verified.To}, []any{listed.State, listed.To}, "list agrees with verify")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -274,10 +276,10 @@ func TestVerifyRemovesTheMarkOfARepairedSegment(t *testing.T) {
 	name := s.segmentOf(moments[1])
 	intact := s.to.files[name]
 	s.to.files[name] = nil
-	require.Equal(t, Damaged, s.periods(true)[0].State)
+	require.Equal(t, archive.Damaged, s.periods(true)[0].State)
 	s.to.files[name] = intact
-	require.Equal(t, Damaged, s.periods(false)[0].State)
-	require.Equal(t, Complete, s.periods(true)[0].State)
+	require.Equal(t, archive.Damaged, s.periods(false)[0].State)
+	require.Equal(t, archive.Complete, s.periods(true)[0].State)
 	s.requireMoments(moments)
 }
 
@@ -285,7 +287,7 @@ func TestVerifyRemovesTheMarkOfARepairedSegment(t *testing.T) {
 func TestIdleStreamKeepsItsTarget(t *testing.T) {
 	runLive(t, func(t *testing.T, l *live) {
 		second := newModel("second", 1, 1)
-		result, err := Restore(t.Context(), second, l.to, restoringAll())
+		result, err := readback.Restore(t.Context(), second, l.to, restoringAll())
 		require.NoError(t, err)
 		require.True(t, result.Continues)
 		<-time.After(auditEvery)
@@ -305,10 +307,10 @@ func TestGap(t *testing.T) {
 	last := s.seconds(2)[1]
 	at := last.Add(time.Minute)
 	s.c.millis = at.UnixMilli()
-	restore := func(into *model, at time.Time, strict bool) (*Restored, error) {
+	restore := func(into *model, at time.Time, strict bool) (*readback.Restored, error) {
 		o := restoringAll()
 		o.At, o.FailOnGap, o.DryRun, o.Merge = at, strict, true, true
-		return Restore(t.Context(), into, s.to, o)
+		return readback.Restore(t.Context(), into, s.to, o)
 	}
 	result, err := restore(s.c, at, true)
 	require.NoError(t, err, "the cluster proves that it was idle")
@@ -317,9 +319,9 @@ func TestGap(t *testing.T) {
 	s.c.churn(1)
 	result, err = restore(s.c, at, false)
 	require.NoError(t, err)
-	require.Equal(t, &Gap{From: last, To: at}, result.Gap)
+	require.Equal(t, &readback.Gap{From: last, To: at}, result.Gap)
 	_, err = restore(s.c, at, true)
-	require.ErrorContains(t, err, "give --at "+Stamp(last))
+	require.ErrorContains(t, err, "give --at "+archive.Stamp(last))
 	_, err = restore(s.c, last, true)
 	require.NoError(t, err, "the remedy")
 
@@ -361,24 +363,24 @@ func TestStreamMakesRoom(t *testing.T) {
 	_, err = s.step(t.Context(), false)
 	require.ErrorIs(t, err, target.ErrFull)
 	require.NoError(t, s.drain(t.Context()))
-	s.requireMoments([]time.Time{timeOf(s.c.millis)})
+	s.requireMoments([]time.Time{archive.TimeOf(s.c.millis)})
 }
 
 // TestChangesAfterDamage follows the remedy of kring backup changes.
 func TestChangesAfterDamage(t *testing.T) {
 	s := startStream(t)
-	o := ChangesOptions{Common: quiet, Since: s.base.Moment}
+	o := readback.ChangesOptions{Common: quiet, Since: s.base.Moment}
 	delete(s.to.files, s.segmentOf(s.seconds(3)[1]))
 	require.NoError(t, s.takeBackup(t.Context()))
 	o.Until = s.seconds(2)[1]
-	restorable := func(c Change) error {
+	restorable := func(c readback.Change) error {
 		s.requireMoments([]time.Time{c.Before})
 		return nil
 	}
-	_, err := Changes(t.Context(), s.to, o, restorable)
-	require.ErrorContains(t, err, "give --since "+Stamp(s.base.Moment))
+	_, err := readback.Changes(t.Context(), s.to, o, restorable)
+	require.ErrorContains(t, err, "give --since "+archive.Stamp(s.base.Moment))
 	o.Since = s.base.Moment
-	reached, err := Changes(t.Context(), s.to, o, restorable)
+	reached, err := readback.Changes(t.Context(), s.to, o, restorable)
 	require.NoError(t, err)
 	require.Equal(t, o.Until, reached)
 }

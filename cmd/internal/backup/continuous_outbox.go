@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
@@ -20,13 +21,13 @@ const (
 
 // unsaved is a segment that waits for the target, or the beginning of a folder.
 type unsaved struct {
-	name    segmentName // without a folder and a number
-	changed map[uint32]position
+	name    archive.SegmentName // without a folder and a number
+	changed map[uint32]archive.Position
 	body    []byte  // as it is stored
 	begins  string  // the folder; empty: this is a segment
-	tokens  *[]byte // as in segmentHeader
+	tokens  *[]byte // as in SegmentHeader
 	fence   uint64  // as in tip
-	facts   cutFacts
+	facts   archive.CutFacts
 }
 
 func (u *unsaved) bytes() int { return len(u.body) + positionBytes*(len(u.changed)+1) }
@@ -39,16 +40,16 @@ type outbox struct {
 	mu             sync.Mutex // of the next fields; never held during a request
 	waiting        []*unsaved
 	bytes          int
-	added, written int     // of all items so far
-	reached        int64   // the newest moment whose state is in the target or in waiting
-	end            stretch // in the target
-	fence          uint64  // of the last segment in the target
+	added, written int             // of all items so far
+	reached        int64           // the newest moment whose state is in the target or in waiting
+	end            archive.Stretch // in the target
+	fence          uint64          // of the last segment in the target
 
-	writing   sync.Mutex // of the next fields, and of changes to end
-	marker    string     // of end's folder
-	positions []position // at end
-	checked   int64      // the moment at which the claim was last checked
-	batch     *batch     // whose attempt has failed; nil: none
+	writing   sync.Mutex         // of the next fields, and of changes to end
+	marker    string             // of end's folder
+	positions []archive.Position // at end
+	checked   int64              // the moment at which the claim was last checked
+	batch     *batch             // whose attempt has failed; nil: none
 }
 
 // batch is the files of the first waiting items. Readers must never see a segment without the one before. So several segments
@@ -58,12 +59,12 @@ type batch struct {
 	names  []string
 	files  [][]byte // nil: written
 	marker string   // empty: the batch continues the folder
-	end    stretch
+	end    archive.Stretch
 	moment int64
 }
 
 // reset drops what waits, and continues after t, which ends at end in the target.
-func (o *outbox) reset(t *tip, end stretch) {
+func (o *outbox) reset(t *tip, end archive.Stretch) {
 	o.writing.Lock()
 	defer o.writing.Unlock()
 	o.mu.Lock()
@@ -92,11 +93,11 @@ func (o *outbox) full() bool {
 }
 
 // saved returns the newest moment whose state is in the target, and where the continuous backup ends there.
-func (o *outbox) saved() (int64, stretch) {
+func (o *outbox) saved() (int64, archive.Stretch) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if len(o.waiting) > 0 {
-		return o.waiting[0].name.after, o.end
+		return o.waiting[0].name.After, o.end
 	}
 	return o.reached, o.end
 }
@@ -156,31 +157,31 @@ func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
 		segments = segments[:i]
 	}
 	switch {
-	case len(segments) >= batchFrom, len(segments) > 0 && o.end.count >= folderSegments:
+	case len(segments) >= batchFrom, len(segments) > 0 && o.end.Count >= archive.FolderSegments:
 		// The ID sorts before that of a continuous backup that takes over after the check of the claim; see catalog.chains.
-		b.items, begins = len(segments), newFolderID()
+		b.items, begins = len(segments), archive.NewFolderID()
 	case len(segments) > 0:
 		segments = segments[:1]
 	}
 	if begins != "" {
-		b.marker, b.end = folder{id: begins, parent: o.end.folder, after: o.end.count}.marker(), stretch{folder: begins}
+		b.marker, b.end = archive.Folder{ID: begins, Parent: o.end.Folder, After: o.end.Count}.Marker(), archive.Stretch{Folder: begins}
 	}
-	b.moment = waiting[b.items-1].name.moment
+	b.moment = waiting[b.items-1].name.Moment
 	for _, u := range segments {
-		b.end.count++
+		b.end.Count++
 		n := u.name
-		n.folder, n.number = b.end.folder, b.end.count
+		n.Folder, n.Number = b.end.Folder, b.end.Count
 		for id, p := range u.changed {
 			o.positions[id] = p
 		}
-		h := segmentHeader{Name: n.String(), Positions: u.changed, Tokens: u.tokens, ReadOnly: u.fence != 0, cutFacts: u.facts}
-		if n.hasAllPositions() {
-			h.Positions = make(map[uint32]position, len(o.positions))
+		h := archive.SegmentHeader{Name: n.String(), Positions: u.changed, Tokens: u.tokens, ReadOnly: u.fence != 0, CutFacts: u.facts}
+		if n.HasAllPositions() {
+			h.Positions = make(map[uint32]archive.Position, len(o.positions))
 			for id, p := range o.positions {
 				h.Positions[uint32(id)] = p
 			}
 		}
-		file, err := encodeSegment(h, u.body)
+		file, err := archive.EncodeSegment(h, u.body)
 		if err != nil {
 			return nil, final{err}
 		}
@@ -190,16 +191,16 @@ func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
 }
 
 func (o *outbox) write(ctx context.Context, b *batch) error {
-	if b.marker == "" && timeOf(b.moment).Sub(timeOf(o.checked)) >= checkClaimEvery {
+	if b.marker == "" && archive.TimeOf(b.moment).Sub(archive.TimeOf(o.checked)) >= checkClaimEvery {
 		if err := o.check(ctx, b); err != nil {
 			return err
 		}
 	}
-	err := each(ctx, batchUploads, len(b.files), func(ctx context.Context, i int) error {
+	err := archive.Each(ctx, batchUploads, len(b.files), func(ctx context.Context, i int) error {
 		if b.files[i] == nil {
 			return nil
 		}
-		err := putOnce(ctx, o.target, b.names[i], b.files[i])
+		err := archive.PutOnce(ctx, o.target, b.names[i], b.files[i])
 		if err == nil {
 			b.files[i] = nil
 		}
@@ -211,7 +212,7 @@ func (o *outbox) write(ctx context.Context, b *batch) error {
 	if err := o.check(ctx, b); err != nil {
 		return err
 	}
-	if err := putOnce(ctx, o.target, b.marker, nil); err != nil {
+	if err := archive.PutOnce(ctx, o.target, b.marker, nil); err != nil {
 		return err
 	}
 	o.marker = b.marker
@@ -234,16 +235,4 @@ func (o *outbox) check(ctx context.Context, b *batch) error {
 	}
 	o.checked = b.moment
 	return nil
-}
-
-// putOnce is Put for a file that an earlier attempt may have written. A target may refuse to overwrite it.
-func putOnce(ctx context.Context, t target.Target, name string, data []byte) error {
-	err := t.Put(ctx, name, data)
-	if !errors.Is(err, target.ErrRefused) {
-		return err
-	}
-	if stored, failure := t.Get(ctx, name, 0, int64(len(data))+1); failure == nil && slices.Equal(stored, data) {
-		return nil
-	}
-	return err
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -153,11 +154,11 @@ func (s *continuous) complete(ctx context.Context, c *cut) error {
 	if tokens != t.tokens {
 		t.tokens, t.newTokens = tokens, &tokens.stored
 	}
-	facts := cutFacts{Source: c.GetStandby().GetSourceUnixMillis(), TokenState: s.tokens.state(tokens, c.GetStandby().GetTokensStale())}
+	facts := archive.CutFacts{Source: c.GetStandby().GetSourceUnixMillis(), TokenState: s.tokens.state(tokens, c.GetStandby().GetTokensStale())}
 	news := fence != t.fence || t.newTokens != nil || facts != t.facts
 	t.fence, t.facts = fence, facts
 	s.relays.Store(facts.Source != 0)
-	if c.force || news || t.unfinished || len(t.changed) > 0 || timeOf(t.moment).Sub(timeOf(t.written)) >= idleSegmentEvery {
+	if c.force || news || t.unfinished || len(t.changed) > 0 || archive.TimeOf(t.moment).Sub(archive.TimeOf(t.written)) >= idleSegmentEvery {
 		if err := t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), false); err != nil {
 			return err
 		}
@@ -204,7 +205,7 @@ func newCut(at *kringv1.BackupPositions) *cut {
 
 // follow makes c the cut after the tip's. It may correct the time of c.
 func (c *cut) follow(t *tip, cluster string) error {
-	switch back := timeOf(t.moment).Sub(timeOf(c.GetUnixMillis())); {
+	switch back := archive.TimeOf(t.moment).Sub(archive.TimeOf(c.GetUnixMillis())); {
 	case c.begun:
 		return nil
 	case c.GetClusterId() != cluster || len(c.GetPartitions()) != len(t.positions):
@@ -213,26 +214,26 @@ func (c *cut) follow(t *tip, cluster string) error {
 		return obstaclef("the cluster's clock has stepped back by %s", back.Round(time.Second))
 	}
 	c.begun, c.UnixMillis = true, max(c.GetUnixMillis(), t.moment+1)
-	c.witnessed = timeOf(c.GetUnixMillis()).Sub(timeOf(t.moment)) < witnessLasts &&
-		slices.ContainsFunc(t.positions, func(p position) bool { return c.runs[p.mark().GetRun()] })
+	c.witnessed = archive.TimeOf(c.GetUnixMillis()).Sub(archive.TimeOf(t.moment)) < witnessLasts &&
+		slices.ContainsFunc(t.positions, func(p archive.Position) bool { return c.runs[p.DecodedMark().GetRun()] })
 	return nil
 }
 
 // missing returns the ranges of the partitions that have not reached the cut, or whose new primary must give a proof.
-func (c *cut) missing(positions []position) (ranges []*kringv1.LogRange, _ error) {
+func (c *cut) missing(positions []archive.Position) (ranges []*kringv1.LogRange, _ error) {
 	for i, at := range c.GetPartitions() {
 		p := &positions[i]
-		if c.early && p.mark().GetSeq() > at.GetSeq() {
+		if c.early && p.DecodedMark().GetSeq() > at.GetSeq() {
 			if err := c.precedeMark(p, at); c.void || err != nil {
 				return nil, err
 			}
 		}
-		marked := max(p.mark().GetSeq(), p.Seq)
+		marked := max(p.DecodedMark().GetSeq(), p.Seq)
 		switch {
-		case !p.leadsTo(at) || marked > at.GetSeq():
+		case !p.LeadsTo(at) || marked > at.GetSeq():
 			return nil, obstaclef("the log of partition %d does not follow from the last segment: its disks were set back, or an operator has "+
 				"overridden it", i)
-		case p.Seq < at.GetSeq() || !p.samePrimary(at):
+		case p.Seq < at.GetSeq() || !p.SamePrimary(at):
 			ranges = append(ranges, &kringv1.LogRange{Partition: uint32(i), Since: p.Seq, Until: at.GetSeq(), MarkSeq: marked})
 		}
 	}
@@ -241,8 +242,8 @@ func (c *cut) missing(positions []position) (ranges []*kringv1.LogRange, _ error
 
 // precedeMark handles a cut that is older than the backup's mark. One primary has one log, so the mark moves back to the
 // position. If the primary has changed, nothing proves the cut.
-func (c *cut) precedeMark(p *position, at *kringv1.BackupPosition) (err error) {
-	if p.Epoch != at.GetEpoch() || p.mark().GetRun() != at.GetRun() {
+func (c *cut) precedeMark(p *archive.Position, at *kringv1.BackupPosition) (err error) {
+	if p.Epoch != at.GetEpoch() || p.DecodedMark().GetRun() != at.GetRun() {
 		c.void = true
 		return nil
 	}
@@ -251,7 +252,7 @@ func (c *cut) precedeMark(p *position, at *kringv1.BackupPosition) (err error) {
 }
 
 // advance moves the position of a partition to the end of a page. It returns an obstacle unless the page continues it.
-func (c *cut) advance(positions []position, page *kringv1.LogPage) (err error) {
+func (c *cut) advance(positions []archive.Position, page *kringv1.LogPage) (err error) {
 	id := page.GetPartition()
 	switch {
 	case page.GetTrimmed():
@@ -264,7 +265,7 @@ func (c *cut) advance(positions []position, page *kringv1.LogPage) (err error) {
 	p, at := &positions[id], c.Partitions[id]
 	mark := &kringv1.BackupMark{Seq: page.GetSeq(), Fingerprint: page.GetFingerprint(), Epoch: at.GetEpoch(), Run: at.GetRun()}
 	if page.GetSeq() == p.Seq {
-		mark.Fingerprint = cmp.Or(page.GetMarkFingerprint(), p.mark().GetFingerprint())
+		mark.Fingerprint = cmp.Or(page.GetMarkFingerprint(), p.DecodedMark().GetFingerprint())
 	}
 	c.void = c.void || !c.runs[page.GetRun()]
 	p.Seq, p.Epoch = page.GetSeq(), at.GetEpoch()
@@ -277,13 +278,13 @@ func (c *cut) advance(positions []position, page *kringv1.LogPage) (err error) {
 // The last entry of a quiet partition has left all logs, and a new primary has no fingerprint of it. But if disks had been set
 // back since the last cut, the entry of that number would be new: the log would have it, with a later epoch. Epochs repeat only
 // if all disks were set back, and a witness rules that out.
-func (c *cut) proves(p *position, page *kringv1.LogPage) bool {
-	mark := p.mark()
+func (c *cut) proves(p *archive.Position, page *kringv1.LogPage) bool {
+	mark := p.DecodedMark()
 	switch {
 	case mark.GetFingerprint() != 0 && page.GetMarkFingerprint() != 0:
 		return mark.GetFingerprint() == page.GetMarkFingerprint()
 	case !c.runs[page.GetRun()]:
 		return false
 	}
-	return p.samePrimary(c.Partitions[page.GetPartition()]) || c.witnessed && page.GetMarkEpoch() <= p.Epoch
+	return p.SamePrimary(c.Partitions[page.GetPartition()]) || c.witnessed && page.GetMarkEpoch() <= p.Epoch
 }

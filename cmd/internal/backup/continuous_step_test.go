@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -22,7 +23,7 @@ func TestCutBeforeAMark(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			mark, err := (&kringv1.BackupMark{Seq: 30, Fingerprint: 1, Epoch: 2, Run: 7}).MarshalVT()
 			require.NoError(t, err)
-			positions := []position{{Seq: 10, Epoch: 2, Mark: mark}}
+			positions := []archive.Position{{Seq: 10, Epoch: 2, Mark: mark}}
 			c := newCut(&kringv1.BackupPositions{Partitions: []*kringv1.BackupPosition{{Seq: 20, Epoch: 2, Run: tc.run}}})
 			c.early = tc.early
 			ranges, err := c.missing(positions)

@@ -17,7 +17,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -72,20 +74,20 @@ func (s *streamed) cut() time.Time {
 	s.t.Helper()
 	at, err := s.step(s.t.Context(), false)
 	require.NoError(s.t, err)
-	return timeOf(at.UnixMillis)
+	return archive.TimeOf(at.UnixMillis)
 }
 
-func (s *streamed) restore(at time.Time, change ...func(*RestoreOptions)) (*Restored, map[string]string, error) {
+func (s *streamed) restore(at time.Time, change ...func(*readback.RestoreOptions)) (*readback.Restored, map[string]string, error) {
 	into, o := newModel("source", 1, 1), restoringAll()
-	o.At, o.batchKeys = at, 0
+	o.At, o.BatchKeys = at, 0
 	for _, change := range change {
 		change(&o)
 	}
-	result, err := Restore(s.t.Context(), into, s.to, o)
+	result, err := readback.Restore(s.t.Context(), into, s.to, o)
 	return result, into.values(), err
 }
 
-func (s *streamed) requireMoments(moments []time.Time, change ...func(*RestoreOptions)) {
+func (s *streamed) requireMoments(moments []time.Time, change ...func(*readback.RestoreOptions)) {
 	s.t.Helper()
 	for _, moment := range moments {
 		result, keys, err := s.restore(moment, change...)
@@ -95,9 +97,9 @@ func (s *streamed) requireMoments(moments []time.Time, change ...func(*RestoreOp
 	}
 }
 
-func (s *streamed) periods(verify bool) []Period {
+func (s *streamed) periods(verify bool) []readback.Period {
 	s.t.Helper()
-	periods, err := Periods(s.t.Context(), s.to, quiet, verify)
+	periods, err := readback.Periods(s.t.Context(), s.to, quiet, verify)
 	require.NoError(s.t, err)
 	return periods
 }
@@ -116,7 +118,7 @@ func (s *streamed) segmentOf(moment time.Time) string {
 func TestStreamRestoresEverySecond(t *testing.T) {
 	s := startStream(t)
 	first := s.base.Moment
-	moments := s.seconds(allPositionsEvery + 3)
+	moments := s.seconds(archive.AllPositionsEvery + 3)
 	s.restart()
 	s.c.failOver()
 	moments = append(moments, s.seconds(3)...)
@@ -126,14 +128,14 @@ func TestStreamRestoresEverySecond(t *testing.T) {
 	moments = append(moments, s.seconds(3)...)
 	require.Len(t, s.said, 1, "it has only resumed")
 	last := moments[len(moments)-1]
-	require.Equal(t, []Period{{From: first, To: last, State: Complete}}, s.periods(true))
+	require.Equal(t, []readback.Period{{From: first, To: last, State: archive.Complete}}, s.periods(true))
 	s.requireMoments(slices.Concat(moments[:3], moments[len(moments)-9:]))
-	s.requireMoments(moments[20:21], func(o *RestoreOptions) { o.spoolBytes = 1 })    // with merges of temporary files
-	s.requireMoments(moments[20:24], func(o *RestoreOptions) { o.spoolBytes = 1000 }) // with the rest in memory
-	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))                         // as in the container image
+	s.requireMoments(moments[20:21], func(o *readback.RestoreOptions) { o.SpoolBytes = 1 })    // with merges of temporary files
+	s.requireMoments(moments[20:24], func(o *readback.RestoreOptions) { o.SpoolBytes = 1000 }) // with the rest in memory
+	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))                                  // as in the container image
 
 	for at, want := range map[time.Time]time.Time{{}: last, moments[5].Add(999 * time.Millisecond): moments[5], last.Add(time.Hour): last} {
-		result, keys, err := s.restore(at, func(o *RestoreOptions) { o.Prefix, o.ToPrefix = []byte("b/"), []byte("b/") })
+		result, keys, err := s.restore(at, func(o *readback.RestoreOptions) { o.Prefix, o.ToPrefix = []byte("b/"), []byte("b/") })
 		require.NoError(t, err)
 		require.Equal(t, want, result.Moment)
 		require.Equal(t, below(s.c.moments[want.UnixMilli()], "b/"), keys)
@@ -153,11 +155,11 @@ func TestCutOffStream(t *testing.T) {
 			require.Greater(t, calls, 2, "the cut has several segments")
 			return
 		}
-		result, keys, err := s.restore(timeOf(s.c.millis))
+		result, keys, err := s.restore(archive.TimeOf(s.c.millis))
 		require.NoError(t, err)
 		require.Equal(t, before[0], result.Moment)
 		require.Equal(t, s.c.moments[before[0].UnixMilli()], keys)
-		abandoned := timeOf(s.c.millis)
+		abandoned := archive.TimeOf(s.c.millis)
 		s.restart()
 		s.requireMoments(append(before, s.cut()))
 		result, _, err = s.restore(abandoned)
@@ -226,7 +228,7 @@ func TestPeriodEnds(t *testing.T) {
 			moments := s.seconds(2)
 			s.requireMoments(moments)
 			periods := s.periods(true)
-			require.Equal(t, Period{From: s.base.Moment, To: moments[1], State: Complete}, periods[len(periods)-1])
+			require.Equal(t, readback.Period{From: s.base.Moment, To: moments[1], State: archive.Complete}, periods[len(periods)-1])
 		})
 	}
 }
@@ -264,14 +266,14 @@ func TestDamagedSegment(t *testing.T) {
 				later := s.seconds(2)
 				harm(s.to.files, s.segmentOf(moments[harmed]), s.segmentOf(moments[0]))
 				_, keys, err := s.restore(moments[6])
-				require.ErrorIs(t, err, ErrDamaged)
-				require.ErrorContains(t, err, "last good moment before it is "+Stamp(moments[harmed-1]))
+				require.ErrorIs(t, err, archive.ErrDamaged)
+				require.ErrorContains(t, err, "last good moment before it is "+archive.Stamp(moments[harmed-1]))
 				require.Empty(t, keys)
 				s.requireMoments(append(later, moments[harmed-1]))
 
 				periods := s.periods(name != "missing")
 				require.Len(t, periods, 2)
-				require.Equal(t, []any{moments[harmed-1], Damaged, Complete}, []any{periods[0].To, periods[0].State, periods[1].State})
+				require.Equal(t, []any{moments[harmed-1], archive.Damaged, archive.Complete}, []any{periods[0].To, periods[0].State, periods[1].State})
 			})
 		}
 	}
@@ -284,10 +286,10 @@ func TestPause(t *testing.T) {
 	quiet := s.cut()
 	s.c.millis += 60_000
 	after := s.seconds(2)
-	require.Equal(t, []Period{{From: s.base.Moment, To: quiet, State: Complete}, {From: after[0], To: after[1], State: Complete}}, s.periods(false))
+	require.Equal(t, []readback.Period{{From: s.base.Moment, To: quiet, State: archive.Complete}, {From: after[0], To: after[1], State: archive.Complete}}, s.periods(false))
 	for at, want := range map[time.Time]time.Time{quiet.Add(-time.Second): quiet.Add(-time.Second), quiet.Add(time.Minute): quiet} {
 		var said string
-		result, keys, err := s.restore(at, func(o *RestoreOptions) { o.Say = func(text string) { said = text } })
+		result, keys, err := s.restore(at, func(o *readback.RestoreOptions) { o.Say = func(text string) { said = text } })
 		require.NoError(t, err)
 		require.Equal(t, want, result.Moment)
 		require.Equal(t, s.c.moments[before[1].UnixMilli()], keys)
@@ -342,12 +344,12 @@ func TestRestoreOfSecondResumes(t *testing.T) {
 	s := startStream(t)
 	moment := s.seconds(3)[1]
 	into, o := newModel("source", 1, 1), restoringAll()
-	o.At, o.batchKeys = moment, 2
+	o.At, o.BatchKeys = moment, 2
 	into.arm(12)
-	_, err := Restore(t.Context(), into, s.to, o)
+	_, err := readback.Restore(t.Context(), into, s.to, o)
 	require.ErrorContains(t, err, "not complete")
 	into.armed, o.At = false, time.Time{}
-	result, err := Restore(t.Context(), into, s.to, o)
+	result, err := readback.Restore(t.Context(), into, s.to, o)
 	require.NoError(t, err)
 	require.Equal(t, moment, result.Moment)
 	require.Equal(t, s.c.moments[moment.UnixMilli()], into.values())
@@ -360,23 +362,14 @@ func TestEncryptedStream(t *testing.T) {
 	s.c.put("confidential", "confidential")
 	moments := s.seconds(1)
 	s.restart(encrypt)
-	s.requireMoments(append(moments, s.seconds(1)...), func(o *RestoreOptions) { o.SecretKeys = secret })
+	s.requireMoments(append(moments, s.seconds(1)...), func(o *readback.RestoreOptions) { o.SecretKeys = secret })
 	_, _, err := s.restore(moments[0])
 	require.ErrorIs(t, err, crypt.ErrWrongKey)
-	require.Equal(t, Complete, s.periods(true)[0].State, "the checksums need no key")
+	require.Equal(t, archive.Complete, s.periods(true)[0].State, "the checksums need no key")
 	name := s.segmentOf(moments[0])
-	stored, err := decodeSegment(name, s.to.files[name], 4)
+	stored, err := archive.DecodeSegment(name, s.to.files[name], 4)
 	require.NoError(t, err)
-	require.True(t, crypt.IsEncrypted(stored.body))
-
-	spool, err := newSpool(s.base, 1)
-	require.NoError(t, err)
-	require.NoError(t, spool.add(0, &record{Key: []byte("confidential")}))
-	b := make([]byte, spool.files[0].size)
-	_, err = spool.files[0].ReadAt(b, 0)
-	require.NoError(t, err)
-	require.True(t, crypt.IsEncrypted(b))
-	require.NoError(t, spool.close())
+	require.True(t, crypt.IsEncrypted(stored.Body))
 
 	s.restart(func(o *ContinuousOptions) { o.Plain = true })
 	require.Contains(t, s.said[len(s.said)-1], "the encryption has changed")
@@ -394,8 +387,8 @@ func TestChanges(t *testing.T) {
 	s.c.put(".redis/cursors/1", "")
 	deleted := s.cut()
 	changes := func(prefix string, exact bool, since, until time.Time) (all []string) {
-		o := ChangesOptions{Common: s.Common, Prefix: []byte(prefix), Exact: exact, Since: since, Until: until}
-		_, err := Changes(t.Context(), s.to, o, func(c Change) error {
+		o := readback.ChangesOptions{Common: s.Common, Prefix: []byte(prefix), Exact: exact, Since: since, Until: until}
+		_, err := readback.Changes(t.Context(), s.to, o, func(c readback.Change) error {
 			all = append(all, fmt.Sprint(string(c.Key), c.Deleted, c.Before, c.Moment))
 			return nil
 		})
@@ -424,16 +417,16 @@ func TestPagesAreNoKeys(t *testing.T) {
 	}
 	require.NoError(t, s.takeBackup(t.Context()))
 
-	infos, err := Verify(t.Context(), s.to, quiet)
+	infos, err := readback.Verify(t.Context(), s.to, quiet)
 	require.NoError(t, err)
 	require.Equal(t, want, *infos[1].Keys)
-	result, _, err := s.restore(time.Time{}, func(o *RestoreOptions) { o.DryRun = true })
+	result, _, err := s.restore(time.Time{}, func(o *readback.RestoreOptions) { o.DryRun = true })
 	require.NoError(t, err)
 	require.Equal(t, want, result.Written)
 	for prefix, want := range map[string][]string{"": {"big"}, ".redis/p": nil} {
 		var keys []string
-		o := ChangesOptions{Common: quiet, Prefix: []byte(prefix), Since: since, Until: s.base.Moment}
-		_, err = Changes(t.Context(), s.to, o, func(c Change) error {
+		o := readback.ChangesOptions{Common: quiet, Prefix: []byte(prefix), Since: since, Until: s.base.Moment}
+		_, err = readback.Changes(t.Context(), s.to, o, func(c readback.Change) error {
 			keys = append(keys, string(c.Key))
 			return nil
 		})
@@ -468,9 +461,9 @@ func (c *counted) List(ctx context.Context) (map[string]int64, error) {
 
 // TestStreamOnItsOwn runs the loops on virtual time: an idle hour, a change, and the end of a period.
 func TestStreamOnItsOwn(t *testing.T) {
-	_, err := compress(nil) // the encoder must not belong to the bubble
+	_, err := archive.Compress(nil) // the encoder must not belong to the bubble
 	require.NoError(t, err)
-	_, err = decompress("", nil)
+	_, err = archive.Decompress("", nil)
 	require.NoError(t, err)
 	synctest.Test(t, func(t *testing.T) {
 		c, to, o, taken := newModel("source", 2, 1), &counted{memory: newMemory()}, streaming(), make(chan *Taken, 1)
@@ -496,7 +489,7 @@ func TestStreamOnItsOwn(t *testing.T) {
 			t.Logf("an idle hour: %d requests", calls-to.left)
 			require.Less(t, calls-to.left, 200+int(time.Hour/pulseEvery))
 			require.EqualValues(t, time.Hour/auditEvery, to.listings)
-			require.WithinDuration(t, time.Now(), timeOf(c.streamed), reportEvery+2*cutEvery)
+			require.WithinDuration(t, time.Now(), archive.TimeOf(c.streamed), reportEvery+2*cutEvery)
 			c.churn(1)
 		})
 		require.Equal(t, "incremental", (<-taken).Kind)
@@ -515,21 +508,21 @@ func FuzzSegment(f *testing.F) {
 	require.NoError(f, err)
 	f.Add([]byte(`{"name":"stream/1/1","positions":{"1":{"seq":2}}}`), body)
 	f.Fuzz(func(t *testing.T, header, body []byte) {
-		parseSegmentName("1", string(header))
-		_, err := decodeSegment(name, sealSegment(header), 2)
+		archive.ParseSegmentName("1", string(header))
+		_, err := archive.DecodeSegment(name, archive.SealSegment(header), 2)
 		require.Error(t, err)
-		header, err = compress(header)
+		header, err = archive.Compress(header)
 		require.NoError(t, err)
-		s, err := decodeSegment(name, sealSegment(slices.Concat([]byte{byte(len(header))}, header, body)), 2)
-		var pages []logPage
+		s, err := archive.DecodeSegment(name, archive.SealSegment(slices.Concat([]byte{byte(len(header))}, header, body)), 2)
+		var pages []archive.LogPage
 		if err == nil {
 			require.False(t, slices.ContainsFunc(slices.Collect(maps.Keys(s.Positions)), func(id uint32) bool { return id > 1 }))
-			pages, err = s.pages(func(_ string, b []byte) ([]byte, error) { return b, nil }, 2)
+			pages, err = s.Pages(func(_ string, b []byte) ([]byte, error) { return b, nil }, 2)
 		}
 		if err != nil {
-			require.ErrorIs(t, err, ErrDamaged)
+			require.ErrorIs(t, err, archive.ErrDamaged)
 		}
-		require.False(t, slices.ContainsFunc(pages, func(p logPage) bool { return p.partition > 1 }))
+		require.False(t, slices.ContainsFunc(pages, func(p archive.LogPage) bool { return p.Partition > 1 }))
 	})
 }
 
@@ -586,7 +579,7 @@ func TestMemoryOfRestore(t *testing.T) {
 			continue
 		}
 		into, o, began, segments := &sink{model: newModel("source", 1, 1)}, restoringAll(), time.Now(), 0
-		o.Parallel, o.batchKeys, o.Progress = 4, 0, func(phase string, _, _ int64) {
+		o.Parallel, o.BatchKeys, o.Progress = 4, 0, func(phase string, _, _ int64) {
 			if phase != "reading the stream" {
 				return
 			}
@@ -595,7 +588,7 @@ func TestMemoryOfRestore(t *testing.T) {
 				into.measure()
 			}
 		}
-		_, err = Restore(ctx, into, to, o)
+		_, err = readback.Restore(ctx, into, to, o)
 		require.NoError(t, err)
 		require.Equal(t, second*perSecond, into.keys)
 		t.Logf("%d segments, %d keys: at most %d MiB of live heap, %s", second, into.keys, into.peak>>20, time.Since(began).Round(time.Second))
@@ -613,7 +606,7 @@ func TestDailyBackupBeforePeriod(t *testing.T) {
 	moments := s.seconds(2)
 	_, err := Prune(t.Context(), s.c, s.to, quiet, Retention{Daily: 2}, false)
 	require.NoError(t, err)
-	require.Equal(t, []Period{{From: s.base.Moment, To: moments[1], State: Complete}}, s.periods(true))
+	require.Equal(t, []readback.Period{{From: s.base.Moment, To: moments[1], State: archive.Complete}}, s.periods(true))
 	result, _, err := s.restore(pruned[1])
 	require.NoError(t, err)
 	require.Equal(t, daily, result.Moment)

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -24,13 +25,13 @@ type tokenWatch struct {
 	failed atomic.Bool                 // the last reading has
 }
 
-// state returns cutFacts.TokenState. saved is the list that the cut has. The copied tokens of a standby may be stale themselves.
+// state returns CutFacts.TokenState. saved is the list that the cut has. The copied tokens of a standby may be stale themselves.
 func (w *tokenWatch) state(saved *savedTokens, staleCopies bool) string {
 	switch {
 	case w.failed.Load() || staleCopies:
-		return tokensStale
+		return archive.TokensStale
 	case saved != nil:
-		return tokensCurrent
+		return archive.TokensCurrent
 	}
 	return ""
 }
@@ -46,7 +47,7 @@ func (s *continuous) tokenLoop(ctx context.Context) error {
 		err := s.readTokens(ctx)
 		wait = cutEvery
 		switch {
-		case errors.Is(err, ErrNotAdmin):
+		case errors.Is(err, archive.ErrNotAdmin):
 			wait = retryBackupAfter
 		case err != nil && !failed && ctx.Err() == nil:
 			s.Say(fmt.Sprintf("the continuous backup still runs, but saves no changes of the tokens for now: %v", err))
@@ -59,11 +60,11 @@ func (s *continuous) tokenLoop(ctx context.Context) error {
 // readTokens makes the next segment save the present tokens, unless an earlier one has them.
 func (s *continuous) readTokens(ctx context.Context) error {
 	if s.Control == nil {
-		return ErrNotAdmin
+		return archive.ErrNotAdmin
 	}
 	s.tokens.asking.Lock()
 	defer s.tokens.asking.Unlock()
-	limited, cancel := context.WithTimeout(ctx, noteTimeout)
+	limited, cancel := context.WithTimeout(ctx, archive.NoteTimeout)
 	defer cancel()
 	list, err := s.Control.Tokens(limited)
 	if ctx.Err() == nil {
@@ -78,7 +79,7 @@ func (s *continuous) readTokens(ctx context.Context) error {
 	}
 	b, err := proto.Marshal(list)
 	if err == nil {
-		b, err = pack(b, s.PublicKeys)
+		b, err = archive.Pack(b, s.PublicKeys)
 	}
 	if err == nil {
 		s.tokens.newest.Store(&savedTokens{proto.CloneOf(list), b})
@@ -93,24 +94,8 @@ func (s *continuous) savedFence(ctx context.Context, c *cut) uint64 {
 	if fence == 0 || fence == s.tip.fence {
 		return fence
 	}
-	if err := s.readTokens(ctx); err != nil && !errors.Is(err, ErrNotAdmin) {
+	if err := s.readTokens(ctx); err != nil && !errors.Is(err, archive.ErrNotAdmin) {
 		return 0 // tokenLoop reports the error
 	}
 	return fence
-}
-
-// tokens decodes the list of a segment; nil: it has none.
-func (s *segment) tokens(unpack unpacker) (*kringv1.AccessList, error) {
-	if s.Tokens == nil {
-		return nil, nil
-	}
-	b, err := unpack(s.Name, *s.Tokens)
-	if err != nil {
-		return nil, err
-	}
-	list := new(kringv1.AccessList)
-	if err := proto.Unmarshal(b, list); err != nil {
-		return nil, damaged(s.Name, "its tokens: %v", err)
-	}
-	return list, nil
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -21,17 +22,17 @@ const (
 
 // copier reads the pages of one backup; see the package comment.
 type copier struct {
-	cluster    Cluster
+	cluster    archive.Cluster
 	id         string
 	options    *TakeOptions
 	steps      chan<- *step
-	partitions []copying // one goroutine at a time uses each
-	starts     starts    // when the pages were last known to be of one history
+	partitions []copying      // one goroutine at a time uses each
+	starts     archive.Starts // when the pages were last known to be of one history
 }
 
 // copying is the progress of one partition.
 type copying struct {
-	position
+	archive.Position
 	current  bool // only the log of this run is missing
 	setbacks int  // how often it has stopped being current
 }
@@ -49,7 +50,7 @@ func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
 		if at.GetClusterId() != c.id || len(at.GetPartitions()) != total {
 			return nil, fmt.Errorf("the gateways belong to different clusters, %s and %s: check --addr", c.id, at.GetClusterId())
 		}
-		err = each(ctx, c.options.Parallel, total, func(ctx context.Context, i int) error { return c.follow(ctx, at.Partitions[i]) })
+		err = archive.Each(ctx, c.options.Parallel, total, func(ctx context.Context, i int) error { return c.follow(ctx, at.Partitions[i]) })
 		after := c.current()
 		if err != nil {
 			return nil, err
@@ -72,14 +73,14 @@ func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
 // allRestarted reports whether all nodes have restarted during the backup. Their disks may then have been set back. So it
 // drops the pages that have no mark.
 func (c *copier) allRestarted(ctx context.Context) bool {
-	now := askStarts(ctx, c.cluster, c.options.Common)
-	restarted := c.starts.allEnded(now)
+	now := archive.AskStarts(ctx, c.cluster, c.options.Common)
+	restarted := c.starts.AllEnded(now)
 	if len(now) > 0 {
 		c.starts = now
 	}
 	for i := range c.partitions {
 		if p := &c.partitions[i]; restarted && p.Mark == nil {
-			p.position, p.current = p.emptied(), false
+			p.Position, p.current = p.Emptied(), false
 		}
 	}
 	return restarted
@@ -97,11 +98,11 @@ func (c *copier) current() (n int) {
 // follow reads the log of a partition that is current or being scanned, up to at.
 func (c *copier) follow(ctx context.Context, at *kringv1.BackupPosition) (err error) {
 	p := &c.partitions[at.GetPartition()]
-	ok := p.leadsTo(at)
+	ok := p.LeadsTo(at)
 	switch {
 	case !ok:
-		p.position = position{Floor: at.GetSeqFloor(), Restores: ring.Epoch(at.GetEpoch()).Restores()}
-	case p.Seq > 0 && !p.samePrimary(at):
+		p.Position = archive.Position{Floor: at.GetSeqFloor(), Restores: ring.Epoch(at.GetEpoch()).Restores()}
+	case p.Seq > 0 && !p.SamePrimary(at):
 		if ok, err = c.prove(ctx, p, at); err != nil {
 			return err
 		}
@@ -129,20 +130,20 @@ func (p *copying) setBack(at *kringv1.BackupPosition) error {
 
 // startOver drops the pages of a partition whose log does not provably continue them.
 func (p *copying) startOver(at *kringv1.BackupPosition) error {
-	p.position = p.emptied()
+	p.Position = p.Emptied()
 	return p.setBack(at)
 }
 
 // prove asks another primary whether its log continues p.
 func (c *copier) prove(ctx context.Context, p *copying, at *kringv1.BackupPosition) (bool, error) {
-	proven, err := p.probe(ctx, c.cluster, c.id, at)
+	proven, err := p.Probe(ctx, c.cluster, c.id, at)
 	switch {
 	case err != nil:
 		return false, err
 	case !proven:
 		return false, p.startOver(at)
 	}
-	return true, c.send(ctx, &step{position: p.position, page: page{Partition: at.GetPartition(), Kind: kindLog}})
+	return true, c.send(ctx, &step{position: p.Position, page: archive.Page{Partition: at.GetPartition(), Kind: archive.KindLog}})
 }
 
 // advanceAll works on the partitions that are not current, until end.
@@ -150,7 +151,7 @@ func (c *copier) advanceAll(ctx context.Context, all *kringv1.BackupPositions, e
 	var done atomic.Int64
 	var begun atomic.Bool // every round reads at least one page
 	done.Store(int64(c.current()))
-	return each(ctx, c.options.Parallel, len(c.partitions), func(ctx context.Context, i int) error {
+	return archive.Each(ctx, c.options.Parallel, len(c.partitions), func(ctx context.Context, i int) error {
 		for p := &c.partitions[i]; !p.current && (!begun.Swap(true) || time.Now().Before(end)); {
 			if ok, err := c.advance(ctx, p, all.Partitions[i]); err != nil || !ok {
 				return err
@@ -181,42 +182,42 @@ func (c *copier) advance(ctx context.Context, p *copying, at *kringv1.BackupPosi
 // readLog reads one page of the log. It returns false if the log does not continue at p.
 func (c *copier) readLog(ctx context.Context, p *copying, at *kringv1.BackupPosition, urgent bool) (bool, error) {
 	resp, err := c.cluster.ReadPage(ctx, &kringv1.ReadPageRequest{
-		ClusterId: c.id, Partition: at.GetPartition(), Log: true, Since: p.Seq, Until: at.GetSeq(), Urgent: urgent, Mark: p.mark(),
+		ClusterId: c.id, Partition: at.GetPartition(), Log: true, Since: p.Seq, Until: at.GetSeq(), Urgent: urgent, Mark: p.DecodedMark(),
 	})
 	if err != nil || resp.GetPostponed() {
 		return true, err
 	}
-	if !p.continuedBy(resp) {
+	if !p.ContinuedBy(resp) {
 		return false, p.startOver(at)
 	}
 	if resp.GetTrimmed() {
 		return false, nil
 	}
 	p.Seq = resp.GetPosition().GetSeq()
-	return true, c.emit(ctx, at.GetPartition(), kindLog, resp)
+	return true, c.emit(ctx, at.GetPartition(), archive.KindLog, resp)
 }
 
 // readKeys reads one page of a scan. at is later than all pages of earlier scans. So those have the value of a key that
 // is unchanged now, even if a replaced primary answers.
 func (c *copier) readKeys(ctx context.Context, p *copying, at *kringv1.BackupPosition) (bool, error) {
-	kind, since := kindNext, p.ScanSince
+	kind, since := archive.KindNext, p.ScanSince
 	switch {
 	case p.ScanFrom != nil:
 	case p.Seq == 0:
-		kind, since = kindFull, 0
+		kind, since = archive.KindFull, 0
 	default:
-		kind, since = kindDelta, p.Seq
+		kind, since = archive.KindDelta, p.Seq
 	}
 	resp, err := c.cluster.ReadPage(ctx, &kringv1.ReadPageRequest{
-		ClusterId: c.id, Partition: at.GetPartition(), From: p.ScanFrom, Since: since, Until: max(p.Seq, at.GetSeq()), Mark: p.mark(),
+		ClusterId: c.id, Partition: at.GetPartition(), From: p.ScanFrom, Since: since, Until: max(p.Seq, at.GetSeq()), Mark: p.DecodedMark(),
 	})
 	if err != nil || resp.GetPostponed() {
 		return true, err
 	}
-	if !p.continuedBy(resp) {
+	if !p.ContinuedBy(resp) {
 		return false, p.startOver(at)
 	}
-	if kind != kindNext {
+	if kind != archive.KindNext {
 		p.Seq = resp.GetPosition().GetSeq()
 	}
 	p.ScanFrom, p.ScanSince, p.current = nil, 0, !resp.GetMore()
@@ -228,16 +229,16 @@ func (c *copier) readKeys(ctx context.Context, p *copying, at *kringv1.BackupPos
 
 // emit moves the mark of a partition to a page, and passes the page to the writer.
 func (c *copier) emit(ctx context.Context, partition uint32, kind string, resp *kringv1.ReadPageResponse) error {
-	p := &c.partitions[partition].position
-	if err := p.adoptMark(resp); err != nil {
+	p := &c.partitions[partition].Position
+	if err := p.AdoptMark(resp); err != nil {
 		return err
 	}
-	data, err := pack(resp.GetRecords(), c.options.PublicKeys)
+	data, err := archive.Pack(resp.GetRecords(), c.options.PublicKeys)
 	if err != nil {
 		return err
 	}
-	return c.send(ctx, &step{data: data, position: *p, page: page{
-		Partition: partition, Kind: kind, Bytes: int64(len(data)), CRC: crc32.Checksum(data, castagnoli), Records: resp.GetCount(),
+	return c.send(ctx, &step{data: data, position: *p, page: archive.Page{
+		Partition: partition, Kind: kind, Bytes: int64(len(data)), CRC: crc32.Checksum(data, archive.Castagnoli), Records: resp.GetCount(),
 		First: slices.Clone(resp.GetFirstKey()), Last: slices.Clone(resp.GetLastKey()),
 	}})
 }

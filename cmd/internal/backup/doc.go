@@ -1,4 +1,5 @@
-// Package backup takes backups of a cluster's keys, and restores them.
+// Package backup writes backups of a cluster's keys, and prunes them. Package archive has their format, and package readback reads them.
+// The tests with a model cover all three, and are in this package.
 //
 // # One moment
 //
@@ -30,40 +31,6 @@
 // A continuous backup takes exact positions, a cut, every second (continuous_cuts.go). It reads the logs up to them
 // (continuous_step.go), and saves them as a segment (continuous_outbox.go). Each stage has a bounded queue, so a slow target does not
 // delay the cuts. The continuous backup takes backups beside that. The moment of each is one of its cuts, and its manifest names the
-// folder of the segments that follow. So a restore of any cut is a backup and the segments after it (restore_segments.go). Marks prove
+// folder of the segments that follow. So a restore of any cut is a backup and the segments after it (readback/restore_segments.go). Marks prove
 // that each page continues the one before. If they cannot, a backup begins a new period.
-//
-// # Moments
-//
-// The catalog alone decides which moments a target has (chain.go). A chain is a backup and its segments. A span is the time for
-// which one cut of a chain is valid. Periods, restores, changes, retention and the target's owner all derive from these.
-//
-// A Tail follows a target for a standby: it reads the folders from its own place on, as long as they lead to the last chain.
-// Each record is the whole state of its key, so the reader may apply a segment twice.
-//
-// # Files
-//
-//	backup-TIME.json   the manifest, written last: the positions, and all data files that this backup needs, in order
-//	data-RANDOM.zst    pages of many partitions, then their index in JSON; each is a Zstandard frame of its own
-//	data-RANDOM.age    the same, with each frame encrypted as an age message of its own
-//	unfinished.json    the checkpoint: a manifest without a moment
-//	writer             a random name of the run that may write; a newer run takes over
-//	streamer           the same for a continuous backup
-//	stream/FOLDER/NUMBER-AFTER-MOMENT  a segment (segment.go); FOLDER has a marker (folder.go)
-//	idle/until         until when an idle cluster has had the state of the last segment (pulse.go)
-//
-// Stored names call a continuous backup a stream, as released versions do.
-//
-// Apart from idle/until, only unfinished.json, writer and streamer are ever overwritten.
-// If the target refuses that, they continue as
-// unfinished-1.json, writer-1 and so on. markers.go describes the empty files with which restores and checks inform
-// later runs.
-//
-// A page is a BackupRecords of backup.proto. A manifest has checksums of itself, of each data file and of its index. The
-// index has those of the pages. All checksums are of the stored bytes, so that no secret key is needed to check them.
-//
-// # Formats
-//
-// Format 1 is not encrypted. Format 2 is encrypted, except for the manifest; that has the name of no key. A reader refuses
-// a newer format, and ignores fields that it does not know. barrier.go keeps older readers from a wrong order.
 package backup

@@ -9,7 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
@@ -52,20 +54,20 @@ func TestEncryptedTargetNamesNoKey(t *testing.T) {
 	require.Equal(t, 1, taken.Deleted)
 
 	into, restore := newModel("source", 3, 1), restoringAll()
-	_, err = Restore(t.Context(), into, to, restore)
+	_, err = readback.Restore(t.Context(), into, to, restore)
 	require.ErrorContains(t, err, public.Names()[0])
 	restore.SecretKeys = secret
-	_, err = Restore(t.Context(), into, to, restore)
+	_, err = readback.Restore(t.Context(), into, to, restore)
 	require.NoError(t, err)
 	require.Equal(t, c.values(), into.values())
 
-	infos, err := Verify(t.Context(), to, quiet)
+	infos, err := readback.Verify(t.Context(), to, quiet)
 	require.NoError(t, err)
-	require.Equal(t, Complete, infos[0].State)
-	corrupt(to, taken.m.Files[0].Name)
-	infos, err = Verify(t.Context(), to, quiet)
+	require.Equal(t, archive.Complete, infos[0].State)
+	corrupt(to, taken.Manifest.Files[0].Name)
+	infos, err = readback.Verify(t.Context(), to, quiet)
 	require.NoError(t, err)
-	require.Equal(t, Damaged, infos[0].State, "without the secret key")
+	require.Equal(t, archive.Damaged, infos[0].State, "without the secret key")
 }
 
 func TestChangeOfEncryption(t *testing.T) {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
@@ -17,12 +19,12 @@ import (
 func TestEveryFormatRestores(t *testing.T) {
 	common := quiet
 	_, common.SecretKeys = testKeys(t)
-	for format := 1; format <= newestFormat; format++ {
+	for format := 1; format <= archive.NewestFormat; format++ {
 		dir := t.TempDir() // a restore writes markers
 		require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", fmt.Sprint("format", format)))))
 		from, err := target.Open(dir, target.Options{Timeout: time.Minute})
 		require.NoError(t, err)
-		infos, err := Verify(t.Context(), from, common)
+		infos, err := readback.Verify(t.Context(), from, common)
 		require.NoError(t, err)
 		require.Len(t, infos, 2)
 		for i, want := range []map[string]string{
@@ -32,7 +34,7 @@ func TestEveryFormatRestores(t *testing.T) {
 			require.Equal(t, []string{"full", "incremental"}[i]+" complete", infos[i].Kind+" "+infos[i].State)
 			into, o := newModel("new", 1, 1), restoringAll()
 			o.Common, o.At, o.Tokens, o.Control = common, infos[i].Moment, format > 1, newControl()
-			result, err := Restore(t.Context(), into, from, o)
+			result, err := readback.Restore(t.Context(), into, from, o)
 			require.NoError(t, err)
 			require.Equal(t, want, into.values())
 			require.Equal(t, "a/b", into.logs[0].state(into.logs[0].last())["typed"].Attributes.ContentType)
@@ -47,12 +49,12 @@ func TestEveryFormatRestores(t *testing.T) {
 func TestStreamContinuesEveryFormat(t *testing.T) {
 	ctx, o := t.Context(), streaming()
 	o.PublicKeys, o.SecretKeys = testKeys(t)
-	for format := 1; format <= newestFormat; format++ {
+	for format := 1; format <= archive.NewestFormat; format++ {
 		dir := t.TempDir()
 		require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join("testdata", fmt.Sprint("format", format)))))
 		to, err := target.Open(dir, target.Options{Timeout: time.Minute})
 		require.NoError(t, err)
-		infos, err := List(ctx, to, quiet)
+		infos, err := readback.List(ctx, to, quiet)
 		require.NoError(t, err)
 		c := newModel(infos[1].Cluster, 2, 1)
 		c.millis = infos[1].Moment.UnixMilli()
@@ -65,7 +67,7 @@ func TestStreamContinuesEveryFormat(t *testing.T) {
 		for at, want := range map[time.Time]map[string]string{{}: c.values(), infos[1].Moment: {"changed": "new", "added": "later", "typed": "\xfe"}} {
 			into, r := newModel(c.id, 1, 1), restoringAll()
 			r.Common, r.At = o.Common, at
-			_, err = Restore(ctx, into, to, r)
+			_, err = readback.Restore(ctx, into, to, r)
 			require.NoError(t, err)
 			require.Equal(t, want, into.values())
 		}
@@ -74,12 +76,12 @@ func TestStreamContinuesEveryFormat(t *testing.T) {
 
 func TestNewerFormatIsRefused(t *testing.T) {
 	c, to := backedUp(t)
-	to.files[manifestName(time.UnixMilli(c.millis+1))] = fmt.Appendf(nil, `{"format":%d}`, newestFormat+1)
+	to.files[archive.ManifestName(time.UnixMilli(c.millis+1))] = fmt.Appendf(nil, `{"format":%d}`, archive.NewestFormat+1)
 	_, err := Take(t.Context(), c, to, taking())
 	require.ErrorContains(t, err, "use the release that wrote it")
-	_, err = Restore(t.Context(), newModel("source", 1, 1), to, restoringAll())
+	_, err = readback.Restore(t.Context(), newModel("source", 1, 1), to, restoringAll())
 	require.ErrorContains(t, err, "use the release that wrote it")
-	infos, err := List(t.Context(), to, quiet)
+	infos, err := readback.List(t.Context(), to, quiet)
 	require.NoError(t, err)
-	require.Equal(t, Unreadable, infos[1].State)
+	require.Equal(t, archive.Unreadable, infos[1].State)
 }

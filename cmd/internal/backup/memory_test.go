@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -52,9 +53,9 @@ func TestSmallKeysKeepNoPages(t *testing.T) {
 			}
 			take(t, c, from)
 			into, o := &measured{model: newModel("source", 1, 1)}, restoringAll()
-			o.Prefix, o.ToPrefix, o.batchKeys = []byte("a/"), []byte("a/"), pages/2
+			o.Prefix, o.ToPrefix, o.BatchKeys = []byte("a/"), []byte("a/"), pages/2
 			before := liveBytes()
-			result, err := Restore(t.Context(), into, from, o)
+			result, err := readback.Restore(t.Context(), into, from, o)
 			require.NoError(t, err)
 			require.EqualValues(t, pages, result.Written)
 			require.Less(t, into.most-before, int64(pages*pageBytes/4))

@@ -16,6 +16,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
+type record = kringv1.BackupRecord
+
 var errCut = errors.New("cut off")
 
 // fuse makes every call fail after some have passed, like a killed process. The zero value lets all pass.

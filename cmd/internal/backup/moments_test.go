@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -95,7 +97,7 @@ func (w *world) on(c *site, s *shelf, command func() error) error {
 	}
 	err := command()
 	s.full, s.armed, w.now = nil, false, c.millis
-	require.NotErrorIs(w.t, err, ErrDamaged)
+	require.NotErrorIs(w.t, err, archive.ErrDamaged)
 	if errors.Is(err, target.ErrFull) {
 		w.counts["full"]++
 	}
@@ -137,7 +139,7 @@ func (w *world) retaining(s *shelf, r Retention, command func() error) error {
 	sizes := listing()
 	err := command()
 	maps.Copy(sizes, listing())
-	backups := moments(sizes)
+	backups := archive.Moments(sizes)
 	if r.KeepsAll() || len(backups) == 0 {
 		return err
 	}
@@ -178,7 +180,7 @@ func (w *world) backUp(s *shelf) {
 	if w.chance(2) {
 		o.Keep = w.retention()
 	} else if w.chance(6) {
-		count = nearManifests + 1
+		count = archive.NearManifests + 1
 	}
 	for range count {
 		w.write(s.owner)
@@ -298,8 +300,8 @@ func (w *world) rehearse(s *shelf) {
 	}
 	heir, o := w.other(s.owner), restoringAll()
 	into := newModel(heir.id, 1, 1)
-	o.Versions = VersionsKeep
-	result, err := Restore(w.t.Context(), into, s, o)
+	o.Versions = readback.VersionsKeep
+	result, err := readback.Restore(w.t.Context(), into, s, o)
 	require.NoError(w.t, err)
 	require.Equal(w.t, s.owner.id, into.values()["site"], "the newest moment is the owner's")
 	require.GreaterOrEqual(w.t, result.Moment.UnixMilli(), slices.Max(slices.Collect(maps.Keys(s.promised))), "the newest moment")
@@ -330,10 +332,10 @@ func (w *world) intrude(s *shelf) {
 // restore restores a time, and checks the keys and the warning. It returns the moment, and whether it has warned.
 func (w *world) restore(s *shelf, at int64) (moment int64, warned bool, _ error) {
 	into, o := newModel("elsewhere", 1, 1), restoringAll()
-	o.At, o.Versions, o.Prefix, o.batchKeys = timeOf(at), VersionsKeep, nil, 0
+	o.At, o.Versions, o.Prefix, o.BatchKeys = archive.TimeOf(at), readback.VersionsKeep, nil, 0
 	o.ToPrefix = []byte("r/") // so that the target does not pass on
 	o.Say = func(text string) { warned = warned || strings.Contains(text, "no moment between") }
-	result, err := Restore(w.t.Context(), into, s, o)
+	result, err := readback.Restore(w.t.Context(), into, s, o)
 	if err != nil {
 		return 0, false, err
 	}
@@ -364,7 +366,7 @@ func (w *world) some(moments []int64, count int) []int64 {
 }
 
 func (w *world) check(s *shelf) {
-	periods, err := Periods(w.t.Context(), s, quiet, w.chance(4))
+	periods, err := readback.Periods(w.t.Context(), s, quiet, w.chance(4))
 	require.NoError(w.t, err)
 	var inside []int64
 	for _, p := range periods {
@@ -374,8 +376,8 @@ func (w *world) check(s *shelf) {
 	}
 	promised := slices.Collect(maps.Keys(s.promised))
 	for _, moment := range promised {
-		_, isBackup := s.files[manifestName(timeOf(moment))]
-		require.True(w.t, isBackup || slices.ContainsFunc(periods, func(p Period) bool {
+		_, isBackup := s.files[archive.ManifestName(archive.TimeOf(moment))]
+		require.True(w.t, isBackup || slices.ContainsFunc(periods, func(p readback.Period) bool {
 			return p.From.UnixMilli() <= moment && moment <= p.To.UnixMilli()
 		}), "retention: the promised moment %d is not listed", moment)
 	}

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 )
 
 var (
@@ -22,7 +25,7 @@ type history struct {
 	c      *model
 	to     *memory
 	take   TakeOptions
-	common Common
+	common archive.Common
 
 	snapshots []disks
 	taken     []*Taken // that have ended without an error, in order
@@ -58,7 +61,7 @@ func TestExitZeroMeansTheKeys(t *testing.T) {
 			}
 			h.checkTarget()
 			for _, taken := range h.taken {
-				increments += min(taken.m.Increments, 1)
+				increments += min(taken.Manifest.Increments, 1)
 			}
 			restores, streamed = restores+h.restores, streamed+h.checkPeriods()
 		})
@@ -133,7 +136,7 @@ func (h *history) disturbed(writes int, command func() error) (ok bool) {
 	}
 	err := command()
 	h.c.between, h.c.armed, h.to.armed, h.faults = func() {}, false, false, 0
-	require.NotErrorIs(h.t, err, ErrDamaged)
+	require.NotErrorIs(h.t, err, archive.ErrDamaged)
 	return err == nil
 }
 
@@ -153,9 +156,9 @@ func (h *history) backUp() {
 	}
 	h.taken, h.keys[taken.Moment] = append(h.taken, taken), h.c.moments[taken.Moment.UnixMilli()]
 	var newest time.Time
-	periods, err := Periods(h.t.Context(), h.to, quiet, false)
+	periods, err := readback.Periods(h.t.Context(), h.to, quiet, false)
 	require.NoError(h.t, err)
-	if slices.ContainsFunc(periods, func(p Period) bool { return p.To.After(taken.Moment) }) { // the clock has jumped within the past
+	if slices.ContainsFunc(periods, func(p readback.Period) bool { return p.To.After(taken.Moment) }) { // the clock has jumped within the past
 		newest = taken.Moment
 	}
 	require.Equal(h.t, h.keys[taken.Moment], h.read(newest), "the newest backup, of %s", taken.Moment)
@@ -187,7 +190,7 @@ func (h *history) streamOn() {
 			}
 			at, err := s.step(ctx, h.chance(2))
 			if err == nil && s.tip.written == at.UnixMillis {
-				h.saved = append(h.saved, timeOf(at.UnixMillis))
+				h.saved = append(h.saved, archive.TimeOf(at.UnixMillis))
 			}
 			if err := s.endPeriod(err); err != nil {
 				return err
@@ -202,18 +205,18 @@ func (h *history) streamOn() {
 
 // checkPeriods restores the saved moments that are in a period, and returns their number.
 func (h *history) checkPeriods() (checked int) {
-	periods, err := Periods(h.t.Context(), h.to, h.common, true)
+	periods, err := readback.Periods(h.t.Context(), h.to, h.common, true)
 	require.NoError(h.t, err)
 	for _, p := range periods {
 		require.Empty(h.t, p.Problem)
 	}
 	for _, moment := range h.saved {
-		if !slices.ContainsFunc(periods, func(p Period) bool { return !moment.Before(p.From) && !moment.After(p.To) }) {
+		if !slices.ContainsFunc(periods, func(p readback.Period) bool { return !moment.Before(p.From) && !moment.After(p.To) }) {
 			continue
 		}
 		into, o := newModel("source", 1, 1), restoringAll()
-		o.Common, o.At, o.batchKeys = h.common, moment, 0
-		result, err := Restore(h.t.Context(), into, h.to, o)
+		o.Common, o.At, o.BatchKeys = h.common, moment, 0
+		result, err := readback.Restore(h.t.Context(), into, h.to, o)
 		if err != nil {
 			require.ErrorContains(h.t, err, "a clock was wrong")
 			continue
@@ -235,8 +238,8 @@ func (h *history) keysAt(moment time.Time) map[string]string {
 // read restores a backup into an empty cluster.
 func (h *history) read(at time.Time) map[string]string {
 	into, o := newModel("source", 1, 1), restoringAll()
-	o.Common, o.At, o.batchKeys = h.common, at, 0
-	_, err := Restore(h.t.Context(), into, h.to, o)
+	o.Common, o.At, o.BatchKeys = h.common, at, 0
+	_, err := readback.Restore(h.t.Context(), into, h.to, o)
 	require.NoError(h.t, err)
 	return into.values()
 }
@@ -247,17 +250,17 @@ func (h *history) restore() {
 		return
 	}
 	o := restoringAll()
-	o.Common, o.Prefix, o.ToPrefix, o.Merge, o.batchKeys = h.common, []byte("a/"), []byte("a/"), true, 2
+	o.Common, o.Prefix, o.ToPrefix, o.Merge, o.BatchKeys = h.common, []byte("a/"), []byte("a/"), true, 2
 	o.At, o.Overwrite = h.taken[max(len(h.taken)-1-h.c.random.IntN(2), 0)].Moment, h.chance(2)
 	if note := h.c.notes["a/"]; note != nil {
 		o.At = time.Time{}
-		o.Overwrite = !slices.Equal(note.Options, (&restoring{RestoreOptions: RestoreOptions{Prefix: o.Prefix}}).hash())
+		o.Overwrite = !slices.Equal(note.Options, (&readback.RestoreOptions{Prefix: o.Prefix}).Hash())
 	}
 	if !o.At.IsZero() && len(h.saved) > 0 && h.chance(2) {
 		o.At = h.saved[len(h.saved)-1]
 	}
-	var result *Restored
-	if !h.disturbed(0, func() (err error) { result, err = Restore(h.t.Context(), h.c, h.to, o); return err }) {
+	var result *readback.Restored
+	if !h.disturbed(0, func() (err error) { result, err = readback.Restore(h.t.Context(), h.c, h.to, o); return err }) {
 		return
 	}
 	h.restores++
@@ -283,20 +286,20 @@ func (h *history) prune() {
 	require.Equal(h.t, len(before) > 0, len(h.moments()) > 0, "the last backup stays")
 	for _, note := range h.c.notes {
 		if moment := time.UnixMilli(note.MomentUnixMillis); slices.ContainsFunc(before, moment.Equal) {
-			require.Contains(h.t, h.to.files, manifestName(moment), "the backup of an unfinished restore stays")
+			require.Contains(h.t, h.to.files, archive.ManifestName(moment), "the backup of an unfinished restore stays")
 		}
 	}
 }
 
 func (h *history) moments() []time.Time {
-	c, err := readCatalog(h.t.Context(), h.to, quiet, time.Now())
+	c, err := archive.ReadCatalog(h.t.Context(), h.to, quiet, time.Now())
 	require.NoError(h.t, err)
-	return moments(c.sizes)
+	return archive.Moments(c.Sizes)
 }
 
 // checkTarget checks that no later command has harmed a backup.
 func (h *history) checkTarget() {
-	infos, err := Verify(h.t.Context(), h.to, h.common)
+	infos, err := readback.Verify(h.t.Context(), h.to, h.common)
 	require.NoError(h.t, err)
 	for _, info := range infos {
 		require.Empty(h.t, info.Problem)

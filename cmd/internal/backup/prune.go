@@ -8,12 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
-
-// ErrNoBackup means that a target does not have the requested backup.
-var ErrNoBackup = errors.New("no backup")
 
 // Pruned says what was deleted, or would be.
 type Pruned struct {
@@ -26,7 +24,7 @@ type Pruned struct {
 
 // pruner deletes backups. It writes nothing before it has deleted, so it works in a full target. A backup may run beside it.
 type pruner struct {
-	Common
+	archive.Common
 	target target.Target
 	notes  func() (*kringv1.BackupNotes, error) // nil: there is no cluster to ask
 	own    *writer                              // of the backup that this process has just completed; nil: none
@@ -34,15 +32,15 @@ type pruner struct {
 	strict bool                                 // a backup that must stay is an error
 	grace  time.Duration                        // see standbyGrace; 0: none
 
-	catalog   *catalog
-	continued map[*Info]bool // the backups whose segments keep keeps
-	stopped   bool           // the checkpoint no longer counts
+	catalog   *archive.Catalog
+	continued map[*archive.Info]bool // the backups whose segments keep keeps
+	stopped   bool                   // the checkpoint no longer counts
 	result    Pruned
 }
 
 // Prune deletes the backups that keep does not keep, and the files that no backup needs. It spares the backups of
 // unfinished restores. c may be nil: only the target then says which those are. The result is valid also with an error.
-func Prune(ctx context.Context, c Cluster, t target.Target, o Common, keep Retention, dryRun bool) (*Pruned, error) {
+func Prune(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, keep Retention, dryRun bool) (*Pruned, error) {
 	if keep.KeepsAll() {
 		return new(Pruned), errors.New("no rule says which backups stay")
 	}
@@ -52,60 +50,60 @@ func Prune(ctx context.Context, c Cluster, t target.Target, o Common, keep Reten
 }
 
 // Delete is Prune for the backup of one moment. It refuses the last intact backup, and one that a restore needs.
-func Delete(ctx context.Context, c Cluster, t target.Target, o Common, moment time.Time, dryRun bool) (*Pruned, error) {
+func Delete(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, moment time.Time, dryRun bool) (*Pruned, error) {
 	p := newPruner(ctx, c, t, o, dryRun)
 	p.strict = true
-	return &p.result, p.run(ctx, func(context.Context) ([]*Info, error) {
-		backups := p.catalog.backups
-		i := slices.IndexFunc(backups, func(i *Info) bool { return i.Moment.Equal(moment) })
+	return &p.result, p.run(ctx, func(context.Context) ([]*archive.Info, error) {
+		backups := p.catalog.Backups
+		i := slices.IndexFunc(backups, func(i *archive.Info) bool { return i.Moment.Equal(moment) })
 		if i < 0 {
-			return nil, fmt.Errorf("%s has %w of exactly %s: give a moment from 'kring backup list'", t, ErrNoBackup, Stamp(moment))
+			return nil, fmt.Errorf("%s has %w of exactly %s: give a moment from 'kring backup list'", t, archive.ErrNoBackup, archive.Stamp(moment))
 		}
-		return []*Info{backups[i]}, nil
+		return []*archive.Info{backups[i]}, nil
 	})
 }
 
 // DeleteUnfinished deletes the backup that was interrupted. If it is running, it stops.
-func DeleteUnfinished(ctx context.Context, t target.Target, o Common, dryRun bool) (_ *Pruned, err error) {
+func DeleteUnfinished(ctx context.Context, t target.Target, o archive.Common, dryRun bool) (_ *Pruned, err error) {
 	p := newPruner(ctx, nil, t, o, dryRun)
-	if p.catalog, err = readCatalog(ctx, t, o, time.Time{}); err != nil {
+	if p.catalog, err = archive.ReadCatalog(ctx, t, o, time.Time{}); err != nil {
 		return &p.result, err
 	}
-	m, err := p.catalog.checkpoint(ctx)
+	m, err := p.catalog.Checkpoint(ctx)
 	if m == nil {
-		return &p.result, cmp.Or(err, fmt.Errorf("%s has %w that is unfinished", t, ErrNoBackup))
+		return &p.result, cmp.Or(err, fmt.Errorf("%s has %w that is unfinished", t, archive.ErrNoBackup))
 	}
-	checkpoint := checkpoints.newest(p.catalog.sizes)
-	if err := p.delete(ctx, checkpoint.file()); err != nil {
+	checkpoint := archive.Checkpoints.Newest(p.catalog.Sizes)
+	if err := p.delete(ctx, checkpoint.File()); err != nil {
 		return &p.result, err
 	}
-	p.result.Kept = len(p.catalog.backups)
+	p.result.Kept = len(p.catalog.Backups)
 	if err := p.stopBackup(ctx); err != nil && !errors.Is(err, target.ErrFull) { // no backup runs in a full target
 		return &p.result, err
 	}
-	return &p.result, p.sweep(ctx, []*Info{{m: m}})
+	return &p.result, p.sweep(ctx, []*archive.Info{{Manifest: m}})
 }
 
 // stopBackup makes a running backup fail, because it may need files that are about to go.
 func (p *pruner) stopBackup(ctx context.Context) (err error) {
 	p.stopped = true
 	if !p.result.DryRun {
-		_, err = newClaim(ctx, p.target, claims, p.catalog.sizes)
+		_, err = newClaim(ctx, p.target, archive.Claims, p.catalog.Sizes)
 	}
 	return err
 }
 
-func newPruner(ctx context.Context, c Cluster, t target.Target, o Common, dryRun bool) *pruner {
+func newPruner(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, dryRun bool) *pruner {
 	p := &pruner{Common: o, target: t, result: Pruned{Target: t.String(), DryRun: dryRun, Deleted: []time.Time{}}}
 	if c != nil {
-		p.notes = noteOnce(ctx, c, &kringv1.NoteBackupRequest{})
+		p.notes = archive.NoteOnce(ctx, c, &kringv1.NoteBackupRequest{})
 	}
 	return p
 }
 
 // run deletes the backups that choose returns. It calls choose again if it finds that a backup is not intact.
-func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*Info, error)) (err error) {
-	if p.catalog, err = readCatalog(ctx, p.target, p.Common, time.Time{}); err != nil {
+func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archive.Info, error)) (err error) {
+	if p.catalog, err = archive.ReadCatalog(ctx, p.target, p.Common, time.Time{}); err != nil {
 		return err
 	}
 	doomed, err := p.plan(ctx, choose)
@@ -113,9 +111,9 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*Info,
 		return err
 	}
 	var refused error
-	var deleted []*Info
+	var deleted []*archive.Info
 	for _, info := range doomed {
-		switch err := p.delete(ctx, manifestName(info.Moment)); {
+		switch err := p.delete(ctx, archive.ManifestName(info.Moment)); {
 		case errors.Is(err, target.ErrRefused): // a lock may have ended for other backups
 			refused = cmp.Or(refused, err)
 		case err != nil:
@@ -124,8 +122,8 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*Info,
 			deleted, p.result.Deleted = append(deleted, info), append(p.result.Deleted, info.Moment)
 		}
 	}
-	p.result.Kept = len(p.catalog.backups) - len(deleted)
-	if slices.Contains(deleted, p.catalog.last()) {
+	p.result.Kept = len(p.catalog.Backups) - len(deleted)
+	if slices.Contains(deleted, p.catalog.Last()) {
 		if err := p.stopBackup(ctx); err != nil {
 			return fmt.Errorf("its data files stay until the next prune: %w", err)
 		}
@@ -134,16 +132,16 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*Info,
 }
 
 // expired returns the backups that keep needs neither for themselves nor for the moments after them.
-func (p *pruner) expired(ctx context.Context) (doomed []*Info, err error) {
-	if p.continued, err = p.catalog.withSegments(ctx, p.keep); err != nil {
+func (p *pruner) expired(ctx context.Context) (doomed []*archive.Info, err error) {
+	if p.continued, err = withSegments(ctx, p.catalog, p.keep); err != nil {
 		return nil, err
 	}
-	doomed, err = p.keep.doomed(p.catalog.backups)
-	return slices.DeleteFunc(doomed, func(i *Info) bool { return p.continued[i] }), err
+	doomed, err = p.keep.doomed(p.catalog.Backups)
+	return slices.DeleteFunc(doomed, func(i *archive.Info) bool { return p.continued[i] }), err
 }
 
 // plan returns the backups that may go.
-func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*Info, error)) ([]*Info, error) {
+func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*archive.Info, error)) ([]*archive.Info, error) {
 	for { // each round ends the plan, or finds a problem in a backup that counted as complete
 		doomed, err := choose(ctx)
 		if err != nil {
@@ -156,7 +154,7 @@ func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*Info
 		if err != nil {
 			return nil, err
 		}
-		problems, err := p.catalog.readFiles(ctx, p.Common, files)
+		problems, err := p.catalog.ReadFiles(ctx, p.Common, files)
 		if err != nil || len(problems) == 0 {
 			return doomed, err
 		}
@@ -164,18 +162,18 @@ func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*Info
 			p.Say(fmt.Sprintf("a backup that should stay is not intact: %v", problem))
 			break
 		}
-		p.catalog.judge(problems)
+		p.catalog.Judge(problems)
 	}
 }
 
 // spareLastCopies removes the backups with the newest tokens and settings from doomed. An operator who names such a
 // backup may delete it.
-func (p *pruner) spareLastCopies(doomed []*Info) []*Info {
-	last := lastCopies(p.catalog.backups)
-	return slices.DeleteFunc(doomed, func(info *Info) bool {
+func (p *pruner) spareLastCopies(doomed []*archive.Info) []*archive.Info {
+	last := lastCopies(p.catalog.Backups)
+	return slices.DeleteFunc(doomed, func(info *archive.Info) bool {
 		what, spared := last[info]
 		if spared && !p.strict {
-			p.Say(fmt.Sprintf("the backup of %s stays: no later one has the cluster's %s", Stamp(info.Moment), what))
+			p.Say(fmt.Sprintf("the backup of %s stays: no later one has the cluster's %s", archive.Stamp(info.Moment), what))
 		}
 		return spared && !p.strict
 	})
@@ -183,7 +181,7 @@ func (p *pruner) spareLastCopies(doomed []*Info) []*Info {
 
 // spareUsed removes the backups of unfinished restores from doomed. Newer backups may lack the keys that such a restore has
 // not written yet.
-func (p *pruner) spareUsed(ctx context.Context, doomed []*Info) (free []*Info, err error) {
+func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Info) (free []*archive.Info, err error) {
 	if len(doomed) == 0 {
 		return nil, nil
 	}
@@ -193,7 +191,7 @@ func (p *pruner) spareUsed(ctx context.Context, doomed []*Info) (free []*Info, e
 			return nil, fmt.Errorf("cannot ask the coordinators whether a restore needs them: %w", err)
 		}
 	}
-	used, err := p.catalog.usedBackups(ctx, notes)
+	used, err := usedBackups(ctx, p.catalog, notes)
 	if err != nil {
 		return nil, err
 	}
@@ -202,32 +200,32 @@ func (p *pruner) spareUsed(ctx context.Context, doomed []*Info) (free []*Info, e
 		case reason == "":
 			free = append(free, info)
 		case p.strict:
-			return nil, fmt.Errorf("the backup of %s stays: %s", Stamp(info.Moment), reason)
+			return nil, fmt.Errorf("the backup of %s stays: %s", archive.Stamp(info.Moment), reason)
 		default:
-			p.Say(fmt.Sprintf("the backup of %s stays: %s", Stamp(info.Moment), reason))
+			p.Say(fmt.Sprintf("the backup of %s stays: %s", archive.Stamp(info.Moment), reason))
 		}
 	}
 	return free, nil
 }
 
 // usedBackups says which restore needs the backup of each moment. For the cluster that has answered, its notes decide.
-func (c *catalog) usedBackups(ctx context.Context, notes *kringv1.BackupNotes) (map[int64]string, error) {
+func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupNotes) (map[int64]string, error) {
 	used := make(map[int64]string)
-	for _, pin := range pins(c.sizes) {
-		if !pin.expired() && (notes == nil || pin.cluster != shortHash(notes.GetClusterId())) {
-			used[pin.moment] = fmt.Sprintf("a restore of it began at %s and is not finished. Complete that, or remove the file %s",
-				Stamp(time.UnixMilli(pin.since)), pin.name())
+	for _, pin := range archive.Pins(c.Sizes) {
+		if !pin.Expired() && (notes == nil || pin.Cluster != archive.ShortHash(notes.GetClusterId())) {
+			used[pin.Moment] = fmt.Sprintf("a restore of it began at %s and is not finished. Complete that, or remove the file %s",
+				archive.Stamp(time.UnixMilli(pin.Since)), pin.Name())
 		}
 	}
 	for _, r := range notes.GetRestores() {
-		moment := timeOf(r.GetMomentUnixMillis())
-		if !listed(c.sizes, manifestName(moment)) {
-			found, err := c.findInChains(ctx, moment)
+		moment := archive.TimeOf(r.GetMomentUnixMillis())
+		if !archive.Listed(c.Sizes, archive.ManifestName(moment)) {
+			found, err := c.FindInChains(ctx, moment)
 			if err != nil {
 				return nil, err
 			}
-			if found.moment.Equal(moment) {
-				moment = found.backup
+			if found.Moment.Equal(moment) {
+				moment = found.Backup
 			}
 		}
 		used[moment.UnixMilli()] = "a restore of it is not finished. Complete that, or run 'kring restore --abandon'"
@@ -237,15 +235,15 @@ func (c *catalog) usedBackups(ctx context.Context, notes *kringv1.BackupNotes) (
 
 // filesToCheck returns the fewest files that prove that no last intact backup is among doomed. They are the files of one
 // remaining backup, without those that every complete doomed backup needs too, and without those just written.
-func (p *pruner) filesToCheck(doomed []*Info) ([]file, error) {
-	users, complete, goes := make(map[file]int), 0, make(map[*Info]bool)
+func (p *pruner) filesToCheck(doomed []*archive.Info) ([]archive.File, error) {
+	users, complete, goes := make(map[archive.File]int), 0, make(map[*archive.Info]bool)
 	for _, info := range doomed {
 		goes[info] = true
-		if info.State == Damaged {
+		if info.State == archive.Damaged {
 			continue
 		}
 		complete++
-		for _, f := range info.files() {
+		for _, f := range info.Files() {
 			users[f]++
 		}
 	}
@@ -253,26 +251,26 @@ func (p *pruner) filesToCheck(doomed []*Info) ([]file, error) {
 		return nil, nil
 	}
 	if p.own != nil {
-		for _, f := range p.own.m.newFiles() {
+		for _, f := range p.own.m.NewFiles() {
 			users[f] = complete
 		}
 	}
-	var best *manifest
+	var best *archive.Manifest
 	reason := errors.New("take a new one first")
-	for _, info := range p.catalog.backups {
-		if info.State == Unreadable && !goes[info] {
-			reason = info.err
+	for _, info := range p.catalog.Backups {
+		if info.State == archive.Unreadable && !goes[info] {
+			reason = info.Err
 		}
-		if info.State != Complete || goes[info] {
+		if info.State != archive.Complete || goes[info] {
 			continue
 		}
-		rest := &manifest{Files: slices.DeleteFunc(slices.Clone(info.files()), func(f file) bool { return users[f] == complete })}
-		if best == nil || rest.bytes() < best.bytes() {
+		rest := &archive.Manifest{Files: slices.DeleteFunc(slices.Clone(info.Files()), func(f archive.File) bool { return users[f] == complete })}
+		if best == nil || rest.Bytes() < best.Bytes() {
 			best = rest
 		}
 	}
 	if best == nil {
-		return nil, fmt.Errorf("the backup of %s stays, because no other one is intact: %w", Stamp(doomed[len(doomed)-1].Moment), reason)
+		return nil, fmt.Errorf("the backup of %s stays, because no other one is intact: %w", archive.Stamp(doomed[len(doomed)-1].Moment), reason)
 	}
 	return best.Files, nil
 }
@@ -283,6 +281,6 @@ func (p *pruner) delete(ctx context.Context, name string) error {
 			return err
 		}
 	}
-	p.result.FreedBytes += max(p.catalog.sizes[name], 0)
+	p.result.FreedBytes += max(p.catalog.Sizes[name], 0)
 	return nil
 }

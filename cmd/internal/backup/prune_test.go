@@ -9,12 +9,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // interruptRestore leaves a restore unfinished, with about a third of its keys written.
-func interruptRestore(t *testing.T, into *model, from *memory, o RestoreOptions) error {
+func interruptRestore(t *testing.T, into *model, from *memory, o readback.RestoreOptions) error {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -23,7 +25,7 @@ func interruptRestore(t *testing.T, into *model, from *memory, o RestoreOptions)
 			cancel()
 		}
 	}
-	_, err := Restore(ctx, into, from, o)
+	_, err := readback.Restore(ctx, into, from, o)
 	require.ErrorContains(t, err, "not complete")
 	return err
 }
@@ -45,12 +47,12 @@ func TestKeepSparesTheBackupOfAnUnfinishedRestore(t *testing.T) {
 
 	o := taking()
 	o.Full, o.Keep.Last = true, 1
-	for _, cluster := range []Cluster{c, withoutCoordinators{c}, c} {
+	for _, cluster := range []archive.Cluster{c, withoutCoordinators{c}, c} {
 		_, err := Take(t.Context(), cluster, to, o)
 		require.NoError(t, err)
 	}
 	require.Equal(t, 2, requireMoments(t, c, to))
-	_, err := Restore(t.Context(), c, to, restoringAll())
+	_, err := readback.Restore(t.Context(), c, to, restoringAll())
 	require.NoError(t, err)
 	require.Equal(t, want, c.values())
 
@@ -82,11 +84,11 @@ func TestPruneSparesABackupFromTheStartOfItsRestore(t *testing.T) {
 		}
 		o.At, o.Merge = oldest.Moment, true
 		to.reading = func(name string) error {
-			if !dataName.MatchString(name) {
+			if !archive.DataName.MatchString(name) {
 				return nil
 			}
 			to.reading = nil
-			for _, asked := range []Cluster{c, nil} {
+			for _, asked := range []archive.Cluster{c, nil} {
 				pruned, err := Prune(t.Context(), asked, to, quiet, Retention{Last: 1}, false)
 				require.NoError(t, err)
 				require.Empty(t, pruned.Deleted)
@@ -95,7 +97,7 @@ func TestPruneSparesABackupFromTheStartOfItsRestore(t *testing.T) {
 			}
 			return nil
 		}
-		_, err := Restore(t.Context(), into, to, o)
+		_, err := readback.Restore(t.Context(), into, to, o)
 		require.NoError(t, err)
 		pruned, err := Prune(t.Context(), nil, to, quiet, Retention{Last: 1}, false)
 		require.NoError(t, err)
@@ -112,7 +114,7 @@ func TestLastIntactBackupStays(t *testing.T) {
 			c.churn(5)
 			intact, last = last, take(t, c, to)
 		}
-		corrupt(to, last.m.newFiles()[0].Name) // unnoticed
+		corrupt(to, last.Manifest.NewFiles()[0].Name) // unnoticed
 		_, err := Prune(t.Context(), c, to, quiet, Retention{Last: 1}, false)
 		require.NoError(t, err)
 		_, err = Delete(t.Context(), c, to, quiet, intact.Moment, false)
@@ -120,7 +122,7 @@ func TestLastIntactBackupStays(t *testing.T) {
 		_, err = Delete(t.Context(), c, to, quiet, last.Moment, false)
 		require.NoError(t, err)
 		require.Equal(t, 1, requireMoments(t, c, to))
-		require.Len(t, to.files, len(intact.m.Files)+2, "only the manifest and the writer stay beside the data")
+		require.Len(t, to.files, len(intact.Manifest.Files)+2, "only the manifest and the writer stay beside the data")
 	}
 }
 
@@ -148,7 +150,7 @@ func TestPruneBesideABackup(t *testing.T) {
 	to.files[orphan] = nil
 	var prune func(string) error
 	prune = func(name string) error {
-		if !claims.has(name) {
+		if !archive.Claims.Has(name) {
 			return nil
 		}
 		to.reading = nil
@@ -166,9 +168,9 @@ func TestPruneBesideABackup(t *testing.T) {
 }
 
 func TestRetention(t *testing.T) {
-	var backups []*Info // twice a day, from Wednesday, 1 January
+	var backups []*archive.Info // twice a day, from Wednesday, 1 January
 	for at := time.Date(2025, 1, 1, 6, 0, 0, 0, time.UTC); at.Month() < time.March || at.Day() < 6; at = at.Add(12 * time.Hour) {
-		backups = append(backups, &Info{Moment: at, State: Complete})
+		backups = append(backups, &archive.Info{Moment: at, State: archive.Complete})
 	}
 	kept := func(r Retention) string {
 		doomed, err := r.doomed(backups)
@@ -188,7 +190,7 @@ func TestRetention(t *testing.T) {
 	require.Equal(t, "03-03T18 03-04T18 03-05T18", kept(Retention{Daily: 3}))
 	require.Equal(t, "02-23T18 03-02T18 03-05T18", kept(Retention{Weekly: 3}))
 	require.Equal(t, "01-31T18 02-28T18 03-04T18 03-05T06 03-05T18", kept(Retention{Last: 2, Daily: 2, Monthly: 12}))
-	backups[len(backups)-1].State = Damaged
+	backups[len(backups)-1].State = archive.Damaged
 	require.Equal(t, "03-05T06 03-05T18", kept(Retention{Daily: 1}), "a damaged backup does not replace an intact one")
 }
 
@@ -204,5 +206,5 @@ func TestDeleteUnfinished(t *testing.T) {
 	require.Len(t, to.files, before)
 	require.Equal(t, 1, requireMoments(t, c, to))
 	_, err = DeleteUnfinished(t.Context(), to, quiet, false)
-	require.ErrorIs(t, err, ErrNoBackup)
+	require.ErrorIs(t, err, archive.ErrNoBackup)
 }

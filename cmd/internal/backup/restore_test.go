@@ -8,12 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
 
-func restoringAll() RestoreOptions {
-	return RestoreOptions{Common: quiet, Versions: VersionsAuto, Timeout: time.Hour, batchKeys: 4}
+func restoringAll() readback.RestoreOptions {
+	return readback.RestoreOptions{Common: quiet, Versions: readback.VersionsAuto, Timeout: time.Hour, BatchKeys: 4}
 }
 
 func TestRestoreCutOffAtEveryCall(t *testing.T) {
@@ -21,7 +23,7 @@ func TestRestoreCutOffAtEveryCall(t *testing.T) {
 	for calls := 0; ; calls++ {
 		into := newModel("source", 7, 1)
 		into.arm(calls)
-		_, err := Restore(t.Context(), into, from, restoringAll())
+		_, err := readback.Restore(t.Context(), into, from, restoringAll())
 		if err == nil {
 			return
 		}
@@ -31,7 +33,7 @@ func TestRestoreCutOffAtEveryCall(t *testing.T) {
 			require.Len(t, into.notes, 1)
 		}
 		into.armed = false
-		_, err = Restore(t.Context(), into, from, restoringAll())
+		_, err = readback.Restore(t.Context(), into, from, restoringAll())
 		require.NoError(t, err, "after %d calls", calls)
 		require.Equal(t, c.values(), into.values())
 		require.Empty(t, into.notes)
@@ -49,7 +51,7 @@ func TestResume(t *testing.T) {
 				cancel()
 			}
 		}
-		_, err := Restore(ctx, into, from, o)
+		_, err := readback.Restore(ctx, into, from, o)
 		require.ErrorContains(t, err, "not complete")
 		return into
 	}
@@ -58,7 +60,7 @@ func TestResume(t *testing.T) {
 	take(t, c, from)
 
 	written := len(resumed.values())
-	result, err := Restore(t.Context(), resumed, from, restoringAll())
+	result, err := readback.Restore(t.Context(), resumed, from, restoringAll())
 	require.NoError(t, err)
 	require.Equal(t, old, resumed.values(), "the restore keeps its backup although there is a newer one")
 	require.EqualValues(t, [2]int{written, len(old) - written}, [2]int{int(result.Earlier + result.Kept), int(result.Written)})
@@ -67,17 +69,17 @@ func TestResume(t *testing.T) {
 	for key := range emptied.values() {
 		emptied.delete(key)
 	}
-	_, err = Restore(t.Context(), emptied, from, restoringAll())
+	_, err = readback.Restore(t.Context(), emptied, from, restoringAll())
 	require.NoError(t, err)
 	require.Equal(t, c.values(), emptied.values())
 
 	o := restoringAll()
 	o.Merge, o.Overwrite = true, true
-	_, err = Restore(t.Context(), abandoned, from, o)
+	_, err = readback.Restore(t.Context(), abandoned, from, o)
 	require.ErrorContains(t, err, "--abandon")
-	_, err = Abandon(t.Context(), abandoned, nil)
+	_, err = readback.Abandon(t.Context(), abandoned, nil)
 	require.NoError(t, err)
-	_, err = Restore(t.Context(), abandoned, from, o)
+	_, err = readback.Restore(t.Context(), abandoned, from, o)
 	require.NoError(t, err)
 }
 
@@ -86,24 +88,24 @@ func TestExpiry(t *testing.T) {
 	c.write(&record{Key: []byte("k"), Attributes: &kringv1.Attributes{ExpiresUnixMillis: uint64(c.millis + 24*3600_000)}})
 	take(t, c, from)
 	o := restoringAll()
-	result, err := Restore(t.Context(), into, from, o)
+	result, err := readback.Restore(t.Context(), into, from, o)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, result.Expired)
 	require.Empty(t, into.values())
 	o.ExtendTTL = true
-	_, err = Restore(t.Context(), into, from, o)
+	_, err = readback.Restore(t.Context(), into, from, o)
 	require.NoError(t, err)
 	require.WithinDuration(t, time.Now().Add(24*time.Hour), time.UnixMilli(int64(into.logs[0].entries[0].Attributes.ExpiresUnixMillis)), time.Hour)
 }
 
 func TestVersionsOfAnotherClusterWithKeys(t *testing.T) {
 	_, from := backedUp(t)
-	for versions, raised := range map[string]bool{VersionsAuto: false, VersionsKeep: false, VersionsRaise: true} {
+	for versions, raised := range map[string]bool{readback.VersionsAuto: false, readback.VersionsKeep: false, readback.VersionsRaise: true} {
 		into, o := newModel("other", 2, 1), restoringAll()
 		into.put("own", "1")
 		o.Merge, o.Versions = true, versions
-		_, err := Restore(t.Context(), into, from, o)
-		require.Equal(t, versions == VersionsAuto, err != nil, err)
+		_, err := readback.Restore(t.Context(), into, from, o)
+		require.Equal(t, versions == readback.VersionsAuto, err != nil, err)
 		for _, l := range into.logs {
 			require.Equal(t, raised, l.last() > ring.OverrideGap, versions)
 		}
@@ -112,14 +114,14 @@ func TestVersionsOfAnotherClusterWithKeys(t *testing.T) {
 
 func TestRestoreRefuses(t *testing.T) {
 	_, from := backedUp(t)
-	for text, change := range map[string]func(*RestoreOptions){
-		"the oldest is of":            func(o *RestoreOptions) { o.At = time.Unix(1, 0) },
-		"has no keys with the prefix": func(o *RestoreOptions) { o.Prefix = []byte("x") },
-		"with --to-prefix, the key":   func(o *RestoreOptions) { o.ToPrefix = make([]byte, ring.MaxKeyBytes-3) },
+	for text, change := range map[string]func(*readback.RestoreOptions){
+		"the oldest is of":            func(o *readback.RestoreOptions) { o.At = time.Unix(1, 0) },
+		"has no keys with the prefix": func(o *readback.RestoreOptions) { o.Prefix = []byte("x") },
+		"with --to-prefix, the key":   func(o *readback.RestoreOptions) { o.ToPrefix = make([]byte, ring.MaxKeyBytes-3) },
 	} {
 		into, o := newModel("source", 2, 1), restoringAll()
 		change(&o)
-		_, err := Restore(t.Context(), into, from, o)
+		_, err := readback.Restore(t.Context(), into, from, o)
 		require.ErrorContains(t, err, text)
 		require.Empty(t, into.values())
 	}
@@ -131,21 +133,21 @@ func TestResumeNamesItsBackup(t *testing.T) {
 	into, o, moment := newModel("source", 2, 1), restoringAll(), time.UnixMilli(c.millis)
 	o.At = moment.Add(time.Millisecond)
 	err := interruptRestore(t, into, from, o)
-	require.ErrorContains(t, err, "--at "+Stamp(moment))
+	require.ErrorContains(t, err, "--at "+archive.Stamp(moment))
 	require.ErrorContains(t, err, fmt.Sprintf("this run has written at least %d keys", len(into.values())))
 
 	o.At = take(t, c, from).Moment
-	_, err = Restore(t.Context(), into, from, o)
-	require.ErrorContains(t, err, "--at "+Stamp(moment))
+	_, err = readback.Restore(t.Context(), into, from, o)
+	require.ErrorContains(t, err, "--at "+archive.Stamp(moment))
 
 	_, other := backedUp(t)
 	take(t, c, other)
-	delete(other.files, manifestName(moment))
-	_, err = Restore(t.Context(), into, other, restoringAll())
+	delete(other.files, archive.ManifestName(moment))
+	_, err = readback.Restore(t.Context(), into, other, restoringAll())
 	require.ErrorContains(t, err, "memory does not have that backup")
 
 	o.At = moment
-	_, err = Restore(t.Context(), into, from, o)
+	_, err = readback.Restore(t.Context(), into, from, o)
 	require.NoError(t, err)
 	require.Equal(t, c.values(), into.values())
 }
@@ -159,7 +161,7 @@ func (withoutAdmin) RaiseVersions(context.Context, *kringv1.RaiseVersionsRequest
 
 func TestRaiseNamesWhatItNeeds(t *testing.T) {
 	_, from := backedUp(t)
-	_, err := Restore(t.Context(), withoutAdmin{newModel("other", 2, 1)}, from, restoringAll())
+	_, err := readback.Restore(t.Context(), withoutAdmin{newModel("other", 2, 1)}, from, restoringAll())
 	require.ErrorContains(t, err, "needs an administrator and all nodes")
 }
 
@@ -176,7 +178,7 @@ func TestResumeChecksWhatItSkips(t *testing.T) {
 			}
 		}
 		into.put("z", "by the application")
-		_, err := Restore(t.Context(), into, from, o)
+		_, err := readback.Restore(t.Context(), into, from, o)
 		require.NoError(t, err)
 		into.delete("z")
 		require.Equal(t, c.values(), into.values())
@@ -188,7 +190,7 @@ func TestRestoredClusterContinuesTheTarget(t *testing.T) {
 	restore := func(id string, prefix string) *model {
 		into, o := newModel(id, 4, 2), restoringAll()
 		into.millis, o.Prefix, o.ToPrefix = old.millis+60_000, []byte(prefix), []byte(prefix)
-		result, err := Restore(t.Context(), into, to, o)
+		result, err := readback.Restore(t.Context(), into, to, o)
 		require.NoError(t, err)
 		require.Equal(t, prefix == "", result.Continues)
 		return into
@@ -224,7 +226,7 @@ func TestWrongClocks(t *testing.T) {
 	restored := func(at time.Time) string {
 		into, o := newModel("source", 1, 1), restoringAll()
 		o.At = at
-		if _, err := Restore(t.Context(), into, to, o); err != nil {
+		if _, err := readback.Restore(t.Context(), into, to, o); err != nil {
 			return err.Error()
 		}
 		return into.values()["k"]
@@ -232,7 +234,7 @@ func TestWrongClocks(t *testing.T) {
 	now := time.Now()
 	backUp("first", now.Add(-5*time.Hour))
 	ahead := backUp("ahead", now.AddDate(0, 1, 0))
-	for i := range 2 * nearManifests {
+	for i := range 2 * archive.NearManifests {
 		backUp("corrected", now.Add(-3*time.Hour+time.Duration(i)*time.Minute))
 	}
 	require.Equal(t, "corrected", restored(time.Time{}))
@@ -240,18 +242,18 @@ func TestWrongClocks(t *testing.T) {
 	require.Equal(t, "first", restored(now.Add(-4*time.Hour)))
 	require.Equal(t, "ahead", restored(ahead))
 	require.Contains(t, restored(now.Add(time.Hour)), "lies in the future")
-	infos, err := List(t.Context(), to, quiet)
+	infos, err := readback.List(t.Context(), to, quiet)
 	require.NoError(t, err)
 	for i, info := range infos {
 		require.Equal(t, i == 1, info.Misdated, i)
 	}
 
-	refused := manifestName(ahead.Add(time.Millisecond))
+	refused := archive.ManifestName(ahead.Add(time.Millisecond))
 	require.Contains(t, string(to.files[refused]), `"format":2`, "an older release must not take the misdated backup for the newest")
 
 	_, err = Prune(t.Context(), c, to, quiet, Retention{Last: 2}, false)
 	require.NoError(t, err)
-	require.NotContains(t, to.files, manifestName(ahead))
+	require.NotContains(t, to.files, archive.ManifestName(ahead))
 	backUp("corrected", now.Add(-2*time.Hour))
 	require.NotContains(t, to.files, refused)
 	backUp("behind", now.AddDate(-10, 0, 0))

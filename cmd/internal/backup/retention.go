@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 )
 
 // Retention says which backups stay. A backup stays if any rule keeps it. Days, weeks and months are those of UTC, and
@@ -22,15 +24,15 @@ func (r Retention) KeepsAll() bool { return r == Retention{} }
 
 // doomed returns the backups that no rule keeps. The rules apply once to the complete backups, so that no other one takes
 // their place. They also apply to all backups, because an operator may still repair a damaged one.
-func (r Retention) doomed(backups []*Info) ([]*Info, error) {
-	kept := make(map[*Info]bool)
+func (r Retention) doomed(backups []*archive.Info) ([]*archive.Info, error) {
+	kept := make(map[*archive.Info]bool)
 	r.keep(backups, kept)
 	r.keep(complete(backups), kept)
-	return slices.DeleteFunc(slices.Clone(backups), func(i *Info) bool { return kept[i] }), nil
+	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Info) bool { return kept[i] }), nil
 }
 
 // horizon returns the time from which on Last and Within promise every moment of a continuous backup.
-func (r Retention) horizon(backups []*Info) time.Time {
+func (r Retention) horizon(backups []*archive.Info) time.Time {
 	horizon := backups[len(backups)-1].Moment
 	if r.Within > 0 {
 		horizon = r.windowStart(backups)
@@ -43,9 +45,9 @@ func (r Retention) horizon(backups []*Info) time.Time {
 
 // withSegments returns the backups whose segments r keeps. Beside those that Last and Within keep, these are the earlier ones
 // whose chains reach beyond the horizon, and the one that a continuous backup continues.
-func (c *catalog) withSegments(ctx context.Context, r Retention) (map[*Info]bool, error) {
-	kept, chains := make(map[*Info]bool), c.chains()
-	for _, backups := range [][]*Info{c.backups, complete(c.backups)} {
+func withSegments(ctx context.Context, c *archive.Catalog, r Retention) (map[*archive.Info]bool, error) {
+	kept, chains := make(map[*archive.Info]bool), c.Chains()
+	for _, backups := range [][]*archive.Info{c.Backups, complete(c.Backups)} {
 		if len(backups) == 0 {
 			continue
 		}
@@ -53,32 +55,32 @@ func (c *catalog) withSegments(ctx context.Context, r Retention) (map[*Info]bool
 			kept[info] = true
 		}
 		for _, ch := range chains {
-			if horizon := r.horizon(backups); !kept[ch.base] && !ch.base.Moment.After(horizon) {
-				reaches, err := c.reaches(ctx, ch, horizon)
+			if horizon := r.horizon(backups); !kept[ch.Base] && !ch.Base.Moment.After(horizon) {
+				reaches, err := c.Reaches(ctx, ch, horizon)
 				if err != nil {
 					return nil, err
 				}
-				kept[ch.base] = reaches
+				kept[ch.Base] = reaches
 			}
 		}
 	}
 	if len(chains) > 0 {
-		kept[chains[len(chains)-1].base] = true
+		kept[chains[len(chains)-1].Base] = true
 	}
 	return kept, nil
 }
 
-func complete(backups []*Info) []*Info {
-	return slices.DeleteFunc(slices.Clone(backups), func(i *Info) bool { return i.State != Complete })
+func complete(backups []*archive.Info) []*archive.Info {
+	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Info) bool { return i.State != archive.Complete })
 }
 
 // lastCopies returns the backups that have the newest tokens and settings, with the name of what they have.
 // A backup lacks the tokens if no administrator took it, and both if no coordinator answered. A restore reads them from the
 // manifest alone, so damaged data files do not matter.
-func lastCopies(backups []*Info) map[*Info]string {
-	var tokens, settings *Info
+func lastCopies(backups []*archive.Info) map[*archive.Info]string {
+	var tokens, settings *archive.Info
 	for _, info := range backups {
-		if info.m == nil || info.m.Settings == nil {
+		if info.Manifest == nil || info.Manifest.Settings == nil {
 			continue
 		}
 		settings = info
@@ -86,14 +88,14 @@ func lastCopies(backups []*Info) map[*Info]string {
 			tokens = info
 		}
 	}
-	last := map[*Info]string{settings: "settings"}
+	last := map[*archive.Info]string{settings: "settings"}
 	last[tokens] = "tokens"
 	delete(last, nil)
 	return last
 }
 
 // keep adds to kept. backups are in the order in which they were taken, and the last one always stays.
-func (r Retention) keep(backups []*Info, kept map[*Info]bool) {
+func (r Retention) keep(backups []*archive.Info, kept map[*archive.Info]bool) {
 	if len(backups) == 0 {
 		return
 	}
@@ -106,12 +108,12 @@ func (r Retention) keep(backups []*Info, kept map[*Info]bool) {
 }
 
 // first returns the first backup that Last or Within keeps.
-func (r Retention) first(backups []*Info) int {
+func (r Retention) first(backups []*archive.Info) int {
 	return min(max(len(backups)-max(r.Last, 1), 0), r.firstWithin(backups))
 }
 
 // windowStart returns when the time of Within begins.
-func (r Retention) windowStart(backups []*Info) time.Time {
+func (r Retention) windowStart(backups []*archive.Info) time.Time {
 	end := backups[len(backups)-1].Moment
 	if now := time.Now(); end.After(now) {
 		end = now
@@ -121,9 +123,11 @@ func (r Retention) windowStart(backups []*Info) time.Time {
 
 // firstWithin returns the first backup that Within keeps. All later ones stay too, whatever their dates. A date in the
 // future neither ages the other backups, nor keeps them.
-func (r Retention) firstWithin(backups []*Info) int {
+func (r Retention) firstWithin(backups []*archive.Info) int {
 	start := r.windowStart(backups)
-	first := slices.IndexFunc(backups, func(i *Info) bool { return !i.Moment.Before(start) && time.Until(i.Moment) <= clockSlack })
+	first := slices.IndexFunc(backups, func(i *archive.Info) bool {
+		return !i.Moment.Before(start) && time.Until(i.Moment) <= archive.ClockSlack
+	})
 	switch {
 	case r.Within == 0:
 		return len(backups)
@@ -133,7 +137,7 @@ func (r Retention) firstWithin(backups []*Info) int {
 	return first
 }
 
-func keepPeriods(backups []*Info, kept map[*Info]bool, count int, period func(time.Time) string) {
+func keepPeriods(backups []*archive.Info, kept map[*archive.Info]bool, count int, period func(time.Time) string) {
 	seen := make(map[string]bool)
 	for _, info := range slices.Backward(backups) {
 		if p := period(info.Moment.UTC()); len(seen) < count && !seen[p] {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/gateway/api"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/access"
@@ -39,7 +41,7 @@ func (c *control) SetLimits(_ context.Context, limits api.Limits) error {
 
 func (c *control) Tokens(context.Context) (*kringv1.AccessList, error) {
 	if c.narrow {
-		return nil, ErrNotAdmin
+		return nil, archive.ErrNotAdmin
 	}
 	return c.list, nil
 }
@@ -60,13 +62,13 @@ func TestSettingsAndTokens(t *testing.T) {
 
 	into, now, restore := newModel("new", 2, 1), newControl("root"), restoringAll()
 	now.list.Tokens[0].Hash, restore.Control = []byte("another"), now
-	result, err := Restore(t.Context(), into, to, restore)
+	result, err := readback.Restore(t.Context(), into, to, restore)
 	require.NoError(t, err)
 	require.Equal(t, []string{"settings: --settings --no-keys restores them", "tokens: --tokens --no-keys restores them"}, result.NotRestored)
 
 	restore.NoKeys, restore.Tokens, restore.Settings = true, true, true
 	for _, restore.DryRun = range []bool{true, false, false} {
-		result, err = Restore(t.Context(), into, to, restore)
+		result, err = readback.Restore(t.Context(), into, to, restore)
 		require.NoError(t, err)
 		require.Equal(t, []string{"shop"}, result.Tokens)
 		require.Regexp(t, "--replicas: it was 5.*root: this cluster has another.*expired: it has expired.*anonymous: it would allow everybody",
@@ -79,12 +81,12 @@ func TestSettingsAndTokens(t *testing.T) {
 	require.Equal(t, "shop", string(now.list.Tokens[1].Hash))
 
 	into, restore.NoKeys, now.narrow = newModel("new", 2, 1), false, true
-	_, err = Restore(t.Context(), into, to, restore)
-	require.ErrorIs(t, err, ErrNotAdmin)
+	_, err = readback.Restore(t.Context(), into, to, restore)
+	require.ErrorIs(t, err, archive.ErrNotAdmin)
 	old.narrow, now.narrow = true, false
 	_, err = Take(t.Context(), c, to, o)
 	require.NoError(t, err)
-	_, err = Restore(t.Context(), into, to, restore)
+	_, err = readback.Restore(t.Context(), into, to, restore)
 	require.ErrorContains(t, err, "no administrator took it")
 	require.Empty(t, into.values(), "both are refused before the first key")
 }
@@ -93,7 +95,7 @@ func TestPruningSparesTheLastTokensAndSettings(t *testing.T) {
 	c, to := backedUp(t)
 	old, o := newControl("shop"), taking()
 	o.Keep.Last = 1
-	take := func(control Control) *Taken {
+	take := func(control archive.Control) *Taken {
 		o.Control = control
 		c.churn(5)
 		taken, err := Take(t.Context(), c, to, o)
@@ -111,7 +113,7 @@ func TestPruningSparesTheLastTokensAndSettings(t *testing.T) {
 
 	fresh, r := newControl(), restoringAll()
 	r.Control, r.Tokens, r.NoKeys, r.At = fresh, true, true, withTokens.Moment
-	restored, err := Restore(t.Context(), c, to, r)
+	restored, err := readback.Restore(t.Context(), c, to, r)
 	require.NoError(t, err)
 	require.Equal(t, []string{"shop"}, restored.Tokens)
 

@@ -10,11 +10,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
 // sweep deletes the files that no backup needs, after the manifests of some backups were deleted.
-func (p *pruner) sweep(ctx context.Context, deleted []*Info) error {
+func (p *pruner) sweep(ctx context.Context, deleted []*archive.Info) error {
 	garbage, err := p.unusedData(ctx, deleted)
 	if err != nil {
 		return err
@@ -38,17 +39,17 @@ func (p *pruner) sweep(ctx context.Context, deleted []*Info) error {
 	if err := p.own.claim.check(ctx); err != nil {
 		return err
 	}
-	return cmp.Or(deletePartialFiles(ctx, p.target, p.catalog.sizes), refused)
+	return cmp.Or(deletePartialFiles(ctx, p.target, p.catalog.Sizes), refused)
 }
 
 // unusedData returns the data files of the catalog that neither a backup nor a running one needs.
 //
 // The order of its reads matters. A run that wrote a file of the catalog has the claim, or has lost it. If it has lost the
 // claim, its files matter only if the checkpoint or a manifest names them, and both are read later.
-func (p *pruner) unusedData(ctx context.Context, deleted []*Info) ([]string, error) {
+func (p *pruner) unusedData(ctx context.Context, deleted []*archive.Info) ([]string, error) {
 	running := p.runningPrefix(ctx)
-	checkpoint, err := p.catalog.checkpoint(ctx)
-	if errors.Is(err, ErrDamaged) || errors.Is(err, target.ErrArchived) { // no run resumes it
+	checkpoint, err := p.catalog.Checkpoint(ctx)
+	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, target.ErrArchived) { // no run resumes it
 		err = nil
 	}
 	if err != nil {
@@ -59,25 +60,25 @@ func (p *pruner) unusedData(ctx context.Context, deleted []*Info) ([]string, err
 		return nil, err
 	}
 	unused := make(map[string]bool)
-	for name := range p.catalog.sizes {
-		unused[name] = dataName.MatchString(name) && !strings.HasPrefix(name, running)
+	for name := range p.catalog.Sizes {
+		unused[name] = archive.DataName.MatchString(name) && !strings.HasPrefix(name, running)
 	}
 	for _, info := range deleted {
-		for _, f := range info.files() {
-			unused[f.Name] = listed(now, f.Name)
+		for _, f := range info.Files() {
+			unused[f.Name] = archive.Listed(now, f.Name)
 		}
 	}
 	users := p.remaining(ctx, now, deleted)
 	if checkpoint != nil && !p.stopped {
-		users = append(users, &Info{m: checkpoint})
+		users = append(users, &archive.Info{Manifest: checkpoint})
 	}
 	for _, info := range users {
-		if info.m == nil { // an operator may have a good copy of the manifest
+		if info.Manifest == nil { // an operator may have a good copy of the manifest
 			p.Say(fmt.Sprintf("all data files stay, because those of the backup of %s are not known: %v. 'kring backup delete' removes "+
-				"that backup", Stamp(info.Moment), info.err))
+				"that backup", archive.Stamp(info.Moment), info.Err))
 			return nil, nil
 		}
-		for _, f := range info.m.Files {
+		for _, f := range info.Manifest.Files {
 			unused[f.Name] = false
 		}
 	}
@@ -87,7 +88,7 @@ func (p *pruner) unusedData(ctx context.Context, deleted []*Info) ([]string, err
 
 // runningPrefix returns how the names of the files begin that a running backup may have written.
 func (p *pruner) runningPrefix(ctx context.Context) string {
-	text, err := readClaim(ctx, p.target, claims.newest(p.catalog.sizes))
+	text, err := readClaim(ctx, p.target, archive.Claims.Newest(p.catalog.Sizes))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "none"
 	}
@@ -95,16 +96,16 @@ func (p *pruner) runningPrefix(ctx context.Context) string {
 }
 
 // remaining returns the backups in a listing, without the deleted ones. It reads those that the catalog does not have.
-func (p *pruner) remaining(ctx context.Context, sizes map[string]int64, deleted []*Info) (all []*Info) {
-	known := make(map[int64]*Info)
-	for _, info := range p.catalog.backups {
+func (p *pruner) remaining(ctx context.Context, sizes map[string]int64, deleted []*archive.Info) (all []*archive.Info) {
+	known := make(map[int64]*archive.Info)
+	for _, info := range p.catalog.Backups {
 		known[info.Moment.UnixMilli()] = info
 	}
-	for _, moment := range moments(sizes) {
+	for _, moment := range archive.Moments(sizes) {
 		switch info := known[moment.UnixMilli()]; {
-		case slices.Contains(p.catalog.barriers, manifestName(moment)):
+		case slices.Contains(p.catalog.Barriers, archive.ManifestName(moment)):
 		case info == nil:
-			all = append(all, p.catalog.read(ctx, moment))
+			all = append(all, p.catalog.Read(ctx, moment))
 		case !slices.Contains(deleted, info):
 			all = append(all, info)
 		}
@@ -114,21 +115,21 @@ func (p *pruner) remaining(ctx context.Context, sizes map[string]int64, deleted 
 
 // unusedMarkers returns the markers that no longer say anything, once garbage is deleted.
 func (p *pruner) unusedMarkers(garbage []string) (names []string) {
-	sizes, live := p.catalog.sizes, liveFolders(p.catalog.sizes)
+	sizes, live := p.catalog.Sizes, archive.LiveFolders(p.catalog.Sizes)
 	for name := range sizes {
-		if file, ok := strings.CutPrefix(name, damagedPrefix); ok && dataName.MatchString(file) && (!listed(sizes, file) || slices.Contains(garbage, file)) {
+		if file, ok := strings.CutPrefix(name, archive.DamagedPrefix); ok && archive.DataName.MatchString(file) && (!archive.Listed(sizes, file) || slices.Contains(garbage, file)) {
 			names = append(names, name)
 		}
-		if segment, ok := strings.CutPrefix(name, damagedSegmentPrefix); ok && !live[strings.Split(segment, "-")[0]] {
+		if segment, ok := strings.CutPrefix(name, archive.DamagedSegmentPrefix); ok && !live[strings.Split(segment, "-")[0]] {
 			names = append(names, name)
 		}
-		if p.own != nil && strings.HasPrefix(name, successorPrefix) {
+		if p.own != nil && strings.HasPrefix(name, archive.SuccessorPrefix) {
 			names = append(names, name)
 		}
 	}
-	for _, pin := range pins(sizes) {
-		if pin.expired() {
-			names = append(names, pin.name())
+	for _, pin := range archive.Pins(sizes) {
+		if pin.Expired() {
+			names = append(names, pin.Name())
 		}
 	}
 	return names

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 )
 
 // standbyGrace is how long a continuous backup keeps a folder after the next one has begun, whatever the retention says. A standby
@@ -14,8 +16,8 @@ const standbyGrace = 10 * time.Minute
 
 // sweepSegments deletes the folders of segments that no remaining backup leads to. It reads the manifests after the markers,
 // because a continuous backup writes them in the opposite order.
-func (p *pruner) sweepSegments(ctx context.Context, deleted []*Info) error {
-	candidates := folders(p.catalog.sizes)
+func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Info) error {
+	candidates := archive.Folders(p.catalog.Sizes)
 	if len(candidates) == 0 {
 		return nil
 	}
@@ -29,18 +31,18 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*Info) error {
 	}
 	var reached []string
 	for _, info := range p.remaining(ctx, now, deleted) {
-		if info.m == nil { // unusedData has said so
+		if info.Manifest == nil { // unusedData has said so
 			return nil
 		}
 		if !slices.Contains(alone, info) {
-			reached = append(reached, info.m.Folder)
+			reached = append(reached, info.Manifest.Folder)
 		}
 	}
 	needed, next := make(map[string]bool), make(map[string][]string)
-	for _, f := range folders(now) {
-		next[f.parent] = append(next[f.parent], f.id)
-		if f.parent != noFolder && time.Since(f.began()).Abs() < p.grace {
-			reached = append(reached, f.parent)
+	for _, f := range archive.Folders(now) {
+		next[f.Parent] = append(next[f.Parent], f.ID)
+		if f.Parent != archive.NoFolder && time.Since(f.Began()).Abs() < p.grace {
+			reached = append(reached, f.Parent)
 		}
 	}
 	for ; len(reached) > 0; reached = reached[1:] {
@@ -50,15 +52,15 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*Info) error {
 	}
 	for _, f := range candidates {
 		// An interrupted run may have left segments without a marker.
-		if f.after > 0 && !needed[f.parent] && !slices.ContainsFunc(candidates, func(other folder) bool { return other.id == f.parent }) {
-			if err := p.deleteSegments(ctx, f.parent); err != nil {
+		if f.After > 0 && !needed[f.Parent] && !slices.ContainsFunc(candidates, func(other archive.Folder) bool { return other.ID == f.Parent }) {
+			if err := p.deleteSegments(ctx, f.Parent); err != nil {
 				return err
 			}
 		}
-		if needed[f.id] {
+		if needed[f.ID] {
 			continue
 		}
-		if err := p.deleteFolder(ctx, f, len(next[f.id]) > 0); err != nil {
+		if err := p.deleteFolder(ctx, f, len(next[f.ID]) > 0); err != nil {
 			return err
 		}
 	}
@@ -66,40 +68,40 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*Info) error {
 }
 
 // keptAlone returns the backups that keep no segments. Otherwise the oldest monthly backup would keep every segment since.
-func (p *pruner) keptAlone(ctx context.Context) ([]*Info, error) {
+func (p *pruner) keptAlone(ctx context.Context) ([]*archive.Info, error) {
 	if p.keep.KeepsAll() {
 		return nil, nil
 	}
 	silent := *p
 	silent.Say = func(string) {}
-	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.backups), func(i *Info) bool { return p.continued[i] }))
+	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.Backups), func(i *archive.Info) bool { return p.continued[i] }))
 }
 
 // deleteFolder deletes a folder so that no reader takes a part of it for damage, and the next run finds the rest after an
 // interruption. If another folder continues it, that one's marker names it and counts its segments, so its own marker goes first.
-func (p *pruner) deleteFolder(ctx context.Context, f folder, continued bool) error {
+func (p *pruner) deleteFolder(ctx context.Context, f archive.Folder, continued bool) error {
 	if continued {
-		if err := p.delete(ctx, f.marker()); err != nil {
+		if err := p.delete(ctx, f.Marker()); err != nil {
 			return err
 		}
 	}
-	if err := p.deleteSegments(ctx, f.id); err != nil || continued {
+	if err := p.deleteSegments(ctx, f.ID); err != nil || continued {
 		return err
 	}
-	return p.delete(ctx, f.marker())
+	return p.delete(ctx, f.Marker())
 }
 
 func (p *pruner) deleteSegments(ctx context.Context, folder string) error {
-	sizes, err := p.target.ListFolder(ctx, folderPath(folder))
+	sizes, err := p.target.ListFolder(ctx, archive.FolderPath(folder))
 	if err != nil {
 		return err
 	}
 	names := slices.Sorted(maps.Keys(sizes))
 	var freed atomic.Int64
-	err = each(ctx, p.Parallel, len(names), func(ctx context.Context, i int) error {
+	err = archive.Each(ctx, p.Parallel, len(names), func(ctx context.Context, i int) error {
 		name := names[len(names)-1-i] // what remains still has no gap
 		if !p.result.DryRun {
-			if err := p.target.Delete(ctx, folderPath(folder)+"/"+name); err != nil {
+			if err := p.target.Delete(ctx, archive.FolderPath(folder)+"/"+name); err != nil {
 				return err
 			}
 		}

@@ -13,25 +13,27 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // tailing is a reader that keeps its keys in memory.
 type tailing struct {
-	*Tail
-	Reading
+	*readback.Tail
+	readback.Reading
 	s       *streamed
 	keys    map[string]string
 	tokens  []string
-	steps   []*Step
-	failing func(*Step) bool // the reader is killed after it has applied that step; nil: never
+	steps   []*readback.Step
+	failing func(*readback.Step) bool // the reader is killed after it has applied that step; nil: never
 }
 
 func newTailing(s *streamed, secret crypt.SecretKeys) *tailing {
 	o := quiet
 	o.SecretKeys = secret
-	r := &tailing{Tail: NewTail(s.to, o), s: s}
+	r := &tailing{Tail: readback.NewTail(s.to, o), s: s}
 	r.loadBase()
 	return r
 }
@@ -51,7 +53,7 @@ func (r *tailing) loadBase() {
 	require.NoError(t, err)
 	walk, err := base.Open(t.Context())
 	require.NoError(t, err)
-	r.keys, r.Reading = map[string]string{}, Reading{Cluster: base.Cluster, Applied: base.Place, Moment: base.Moment}
+	r.keys, r.Reading = map[string]string{}, readback.Reading{Cluster: base.Cluster, Applied: base.Place, Moment: base.Moment}
 	for id := range base.Partitions {
 		require.NoError(t, walk(t.Context(), id, func(rec *record) error { r.keys[string(rec.Key)] = string(rec.Value); return nil }))
 	}
@@ -65,11 +67,11 @@ func (r *tailing) files() []string {
 }
 
 // follow checks each whole step against the model, and that the target stays as it is.
-func (r *tailing) follow() (End, error) {
+func (r *tailing) follow() (readback.End, error) {
 	before := r.files()
 	defer func() { require.Equal(r.s.t, before, r.files()) }()
 	r.steps = nil
-	return r.Follow(r.s.t.Context(), r.Reading, func(s *Step) error {
+	return r.Follow(r.s.t.Context(), r.Reading, func(s *readback.Step) error {
 		r.Applying, r.steps = s.Toward, append(r.steps, s)
 		for _, rec := range s.Records {
 			r.keys[string(rec.Key)] = string(rec.Value)
@@ -102,7 +104,7 @@ func (r *tailing) requireAt(moment time.Time) {
 func (r *tailing) requireGap() {
 	r.s.t.Helper()
 	_, err := r.follow()
-	require.ErrorIs(r.s.t, err, ErrGap)
+	require.ErrorIs(r.s.t, err, readback.ErrGap)
 	r.loadBase()
 }
 
@@ -119,12 +121,12 @@ func TestTailFollowsThroughRestartsAndBackups(t *testing.T) {
 			require.NoError(t, s.takeBackup(t.Context()))
 		}
 		moments := s.seconds(1 + round%4)
-		r.stepBytes = []int{0, 1, 2000}[round%3]
-		r.failing = func(*Step) bool { return s.c.random.IntN(3) == 0 }
+		r.StepBytes = []int{0, 1, 2000}[round%3]
+		r.failing = func(*readback.Step) bool { return s.c.random.IntN(3) == 0 }
 		if _, err := r.follow(); err != nil { // the next process takes smaller steps
 			require.ErrorIs(t, err, errCut)
-			r.Tail = NewTail(s.to, quiet)
-			r.stepBytes = 1
+			r.Tail = readback.NewTail(s.to, quiet)
+			r.StepBytes = 1
 		}
 		r.failing = nil
 		r.requireAt(moments[len(moments)-1])
@@ -134,7 +136,7 @@ func TestTailFollowsThroughRestartsAndBackups(t *testing.T) {
 func TestTailHoldsNoMoreThanAStep(t *testing.T) {
 	s := startStream(t)
 	r := newTailing(s, crypt.SecretKeys{})
-	r.stepBytes = 5 * recordBytes
+	r.StepBytes = 1000
 	r.requireAt(s.seconds(100)[99])
 	for _, step := range r.steps {
 		require.Less(t, len(step.Records), 20)
@@ -149,7 +151,7 @@ func TestTailAppliesNoPartOfAnIncompleteCut(t *testing.T) {
 	s.to.arm(2)
 	_, err := s.step(t.Context(), false)
 	require.Error(t, err)
-	s.to.armed, r.stepBytes = false, 1
+	s.to.armed, r.StepBytes = false, 1
 	r.requireAt(moment)
 	require.Equal(t, s.c.moments[moment.UnixMilli()], r.keys)
 	s.restart()
@@ -178,8 +180,8 @@ func TestTailReportsGaps(t *testing.T) {
 			s.restart()
 			newer := s.continuous
 			_, end := s.out.saved()
-			marker := slices.IndexFunc(folders(mustList(s)), func(f folder) bool { return f.id == end.folder })
-			name := folders(mustList(s))[marker].marker()
+			marker := slices.IndexFunc(archive.Folders(mustList(s)), func(f archive.Folder) bool { return f.ID == end.Folder })
+			name := archive.Folders(mustList(s))[marker].Marker()
 			delete(s.to.files, name) // it is still in transfer
 			s.continuous = old
 			r.requireAt(s.seconds(1)[0])
@@ -208,7 +210,7 @@ func TestTailStopsBeforeDamage(t *testing.T) {
 	for _, stepBytes := range []int{0, 1} {
 		s := startStream(t)
 		r := newTailing(s, crypt.SecretKeys{})
-		r.stepBytes = stepBytes
+		r.StepBytes = stepBytes
 		good := s.seconds(2)[1]
 		s.c.churn(40)
 		name := s.segmentOf(s.cut())
@@ -219,7 +221,7 @@ func TestTailStopsBeforeDamage(t *testing.T) {
 		}
 		end, err := r.follow()
 		require.NoError(t, err)
-		require.ErrorIs(t, end.Problem, ErrDamaged)
+		require.ErrorIs(t, end.Problem, archive.ErrDamaged)
 		require.Equal(t, s.c.moments[good.UnixMilli()], r.keys)
 		s.to.files[name] = intact
 		r.requireAt(last)
@@ -245,8 +247,9 @@ func (c *namesListed) ListAfter(ctx context.Context, folder, prefix, after strin
 func TestTailListsOnlyWhatIsNew(t *testing.T) {
 	s := startStream(t)
 	r, to := newTailing(s, crypt.SecretKeys{}), &namesListed{memory: s.to}
+	r.Tail = readback.NewTail(to, quiet)
 	r.requireAt(s.seconds(20)[19])
-	r.target, r.catalog.target, r.listed = to, to, time.Now().Add(time.Hour)
+	to.names = 0
 	before := len(s.to.files)
 	r.requireAt(s.seconds(1)[0])
 	require.Equal(t, len(s.to.files)-before, to.names)
@@ -256,7 +259,7 @@ func TestBaseIsNeverOlderThanItsReader(t *testing.T) {
 	s := startStream(t)
 	r, last := newTailing(s, crypt.SecretKeys{}), s.seconds(3)[2]
 	_, err := r.Base(t.Context(), time.Time{}, last.Add(time.Millisecond))
-	require.ErrorIs(t, err, ErrOlder)
+	require.ErrorIs(t, err, readback.ErrOlder)
 	base, err := r.Base(t.Context(), time.Time{}, last)
 	require.NoError(t, err)
 	walk, err := base.Open(t.Context())
@@ -271,11 +274,11 @@ func TestBaseIsNeverOlderThanItsReader(t *testing.T) {
 
 func TestLargeValuesInSegmentsAndLogPages(t *testing.T) {
 	s := startStream(t)
-	r, noise := newTailing(s, crypt.SecretKeys{}), make([]byte, largeValue+1)
+	r, noise := newTailing(s, crypt.SecretKeys{}), make([]byte, readback.LargeValue+1)
 	_, err := rand.NewChaCha8([32]byte{}).Read(noise)
 	require.NoError(t, err)
 	s.c.put("large", string(noise))
-	r.Parallel = fetchAheadBytes / largeValue // so the segment takes two reads
+	r.Parallel = readback.FetchAheadBytes / readback.LargeValue // so the segment takes two reads
 	r.requireAt(s.cut())
 	require.NoError(t, s.takeBackup(t.Context()))
 	r.loadBase()
@@ -320,8 +323,8 @@ func TestSegmentsCarryTokensAndTheFence(t *testing.T) {
 	r.requireAt(s.cut())
 	require.False(t, r.steps[0].ReadOnly, "the source may take writes again")
 	for name, file := range s.to.files {
-		if n, err := decodeSegment(name, file, len(s.c.logs)); err == nil && n.Tokens != nil {
-			_, err := decompress(name, *n.Tokens)
+		if n, err := archive.DecodeSegment(name, file, len(s.c.logs)); err == nil && n.Tokens != nil {
+			_, err := archive.Decompress(name, *n.Tokens)
 			require.Error(t, err, "the tokens are encrypted")
 		}
 	}
@@ -339,7 +342,7 @@ func TestIdleSourceGivesSignsOfLife(t *testing.T) {
 				require.NoError(t, err)
 				end, err := r.follow()
 				require.NoError(t, err)
-				return time.Since(latest(r.Moment, end.Until))
+				return time.Since(archive.Latest(r.Moment, end.Until))
 			}
 			require.LessOrEqual(t, lag(), pulseEvery+3*cutEvery)
 			require.NoError(t, l.stop())
@@ -351,8 +354,8 @@ func TestIdleSourceGivesSignsOfLife(t *testing.T) {
 func FuzzPulse(f *testing.F) {
 	f.Add("1700000000000ABCDEFGH 3 1700000000000")
 	f.Fuzz(func(t *testing.T, text string) {
-		if at, _, ok := parsePulse(text); ok {
-			require.True(t, strings.HasPrefix(text, at.folder+" "))
+		if at, _, ok := archive.ParsePulse(text); ok {
+			require.True(t, strings.HasPrefix(text, at.Folder+" "))
 		}
 	})
 }

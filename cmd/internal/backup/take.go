@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -17,13 +18,13 @@ import (
 
 // TakeOptions are the options of Take.
 type TakeOptions struct {
-	Common
+	archive.Common
 	Full       bool             // use no file of an earlier backup
 	Keep       Retention        // the zero value deletes nothing
 	PublicKeys crypt.PublicKeys // to encrypt to
 	Plain      bool             // allow a backup without encryption after an encrypted one
 	TakeOver   bool             // allow a backup after one of another cluster
-	Control    Control          // nil: the backup has no settings and tokens
+	Control    archive.Control  // nil: the backup has no settings and tokens
 	// OnEmpty is called, maybe twice, if the target has no backup. An error ends the run. It may be nil.
 	OnEmpty func(cluster string) error
 
@@ -35,7 +36,7 @@ type TakeOptions struct {
 
 // Taken describes a new backup.
 type Taken struct {
-	Info
+	archive.Info
 	Target     string `json:"target"`
 	HeldMicros uint64 `json:"held_micros"` // how long writes waited for its moment
 	Deleted    int    `json:"deleted"`     // old backups
@@ -46,20 +47,20 @@ const waitingSteps = 8 // pages that wait for the writer
 // taker is one run of Take.
 type taker struct {
 	TakeOptions
-	cluster Cluster
+	cluster archive.Cluster
 	target  target.Target
-	id      string // of the cluster
-	starts  starts // at the beginning
+	id      string         // of the cluster
+	starts  archive.Starts // at the beginning
 	notes   func() (*kringv1.BackupNotes, error)
 	deleted int
 }
 
-func newTaker(ctx context.Context, c Cluster, t target.Target, o TakeOptions) *taker {
-	return &taker{TakeOptions: o, cluster: c, target: t, notes: noteOnce(ctx, c, &kringv1.NoteBackupRequest{})}
+func newTaker(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions) *taker {
+	return &taker{TakeOptions: o, cluster: c, target: t, notes: archive.NoteOnce(ctx, c, &kringv1.NoteBackupRequest{})}
 }
 
 // Take adds a backup to a target. If it returns both a result and an error, the backup is complete, and old ones stay.
-func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Taken, error) {
+func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions) (*Taken, error) {
 	r := newTaker(ctx, c, t, o)
 	w, before, err := r.begin(ctx)
 	if err != nil {
@@ -79,35 +80,35 @@ func Take(ctx context.Context, c Cluster, t target.Target, o TakeOptions) (*Take
 	if o.atCut != nil {
 		o.atCut.complete(ctx, w.m)
 	}
-	if all := moments(before.sizes); len(all) > 0 && all[len(all)-1].Sub(w.m.Moment) > clockSlack {
+	if all := archive.Moments(before.Sizes); len(all) > 0 && all[len(all)-1].Sub(w.m.Moment) > archive.ClockSlack {
 		o.Say(fmt.Sprintf("an earlier backup is dated %s, after this one: the cluster's clock was wrong then, or is wrong now. "+
-			"'kring backup delete' removes a backup", Stamp(all[len(all)-1])))
+			"'kring backup delete' removes a backup", archive.Stamp(all[len(all)-1])))
 	}
-	before.adjustBarriers(ctx, w.m.Moment, o.Common)
+	before.AdjustBarriers(ctx, w.m.Moment, o.Common)
 	err = r.cleanUp(ctx, w)
-	return &Taken{Info: w.m.info(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deleted}, err
+	return &Taken{Info: w.m.Info(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deleted}, err
 }
 
 // Due returns how long a schedule with this interval must wait for its next backup, and the ID of the cluster. It refuses
 // a target that Take would refuse.
-func Due(ctx context.Context, c Cluster, t target.Target, o TakeOptions, every time.Duration) (wait time.Duration, cluster string, _ error) {
+func Due(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions, every time.Duration) (wait time.Duration, cluster string, _ error) {
 	at, backups, err := look(ctx, c, t, &o)
 	if err != nil {
 		return 0, "", err
 	}
-	last, cluster := backups.last(), at.GetClusterId()
-	if last == nil || last.State != Complete || last.Cluster != cluster || !slices.Equal(last.m.PublicKeys, o.PublicKeys.Names()) {
+	last, cluster := backups.Last(), at.GetClusterId()
+	if last == nil || last.State != archive.Complete || last.Cluster != cluster || !slices.Equal(last.Manifest.PublicKeys, o.PublicKeys.Names()) {
 		return 0, cluster, nil
 	}
 	age := time.UnixMilli(at.GetUnixMillis()).Sub(last.Moment)
-	if age < -clockSlack {
+	if age < -archive.ClockSlack {
 		return 0, cluster, nil
 	}
 	return min(max(every-age, 0), every), cluster, nil
 }
 
 // look reads the cluster's positions and the target's newest backups, and checks that they belong together.
-func look(ctx context.Context, c Cluster, t target.Target, o *TakeOptions) (*kringv1.BackupPositions, *catalog, error) {
+func look(ctx context.Context, c archive.Cluster, t target.Target, o *TakeOptions) (*kringv1.BackupPositions, *archive.Catalog, error) {
 	at, err := c.Positions(ctx, false)
 	if err != nil {
 		return nil, nil, err
@@ -116,15 +117,15 @@ func look(ctx context.Context, c Cluster, t target.Target, o *TakeOptions) (*kri
 	if err != nil {
 		return nil, nil, err
 	}
-	backups, err := readManifests(ctx, t, o.Common, sizes, time.UnixMilli(at.GetUnixMillis()))
+	backups, err := archive.ReadManifests(ctx, t, o.Common, sizes, time.UnixMilli(at.GetUnixMillis()))
 	if err != nil {
 		return nil, nil, err
 	}
-	return at, backups, backups.admit(ctx, at.GetClusterId(), o)
+	return at, backups, admit(ctx, backups, at.GetClusterId(), o)
 }
 
 // begin makes room, claims the target, and chooses what the backup builds on. It returns the target's state after the claim.
-func (r *taker) begin(ctx context.Context) (*writer, *catalog, error) {
+func (r *taker) begin(ctx context.Context) (*writer, *archive.Catalog, error) {
 	// The first look keeps a run for the wrong cluster from stopping the right one.
 	at, backups, err := look(ctx, r.cluster, r.target, &r.TakeOptions)
 	if err != nil {
@@ -133,9 +134,9 @@ func (r *taker) begin(ctx context.Context) (*writer, *catalog, error) {
 	r.id = at.GetClusterId()
 	r.makeRoom(ctx)
 	w := &writer{target: r.target, keys: r.PublicKeys, limit: cmp.Or(r.fileBytes, fileBytes), flushed: time.Now()}
-	w.claim, err = newClaim(ctx, r.target, claims, backups.sizes)
-	if errors.Is(err, target.ErrFull) && deletePartialFiles(ctx, r.target, backups.sizes) == nil {
-		w.claim, err = newClaim(ctx, r.target, claims, backups.sizes)
+	w.claim, err = newClaim(ctx, r.target, archive.Claims, backups.Sizes)
+	if errors.Is(err, target.ErrFull) && deletePartialFiles(ctx, r.target, backups.Sizes) == nil {
+		w.claim, err = newClaim(ctx, r.target, archive.Claims, backups.Sizes)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -144,11 +145,11 @@ func (r *taker) begin(ctx context.Context) (*writer, *catalog, error) {
 		return nil, nil, err
 	}
 	if r.atCut == nil { // a continuous backup has done that with its own claim
-		if err := backups.stopForeignContinuous(ctx, r.id); err != nil {
+		if err := stopForeignContinuous(ctx, backups, r.id); err != nil {
 			return nil, nil, err
 		}
 	}
-	r.starts, w.checkpoint = askStarts(ctx, r.cluster, r.Common), checkpoints.newest(backups.sizes)
+	r.starts, w.checkpoint = archive.AskStarts(ctx, r.cluster, r.Common), archive.Checkpoints.Newest(backups.Sizes)
 	w.m, err = r.chooseBase(ctx, backups)
 	return w, backups, err
 }
@@ -165,7 +166,7 @@ func (r *taker) copyTo(ctx context.Context, w *writer) (at *kringv1.BackupPositi
 	steps := make(chan *step, waitingSteps)
 	from := &copier{cluster: r.cluster, id: r.id, options: &r.TakeOptions, steps: steps, starts: r.starts}
 	for _, p := range w.m.Partitions {
-		from.partitions = append(from.partitions, copying{position: p})
+		from.partitions = append(from.partitions, copying{Position: p})
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() (err error) {
@@ -188,12 +189,12 @@ func (r *taker) copyTo(ctx context.Context, w *writer) (at *kringv1.BackupPositi
 
 // cleanUp tells the coordinators of a complete backup, and deletes what is no longer needed.
 func (r *taker) cleanUp(ctx context.Context, w *writer) error {
-	if w.checkpoint.exists && !w.checkpoint.immutable {
-		if err := r.target.Delete(ctx, w.checkpoint.file()); err != nil && !errors.Is(err, target.ErrRefused) {
+	if w.checkpoint.Exists && !w.checkpoint.Immutable {
+		if err := r.target.Delete(ctx, w.checkpoint.File()); err != nil && !errors.Is(err, target.ErrRefused) {
 			r.Say(fmt.Sprintf("later backups ignore a file that stays: %v", err))
 		}
 	}
-	r.notes = noteOnce(ctx, r.cluster, &kringv1.NoteBackupRequest{BackupUnixMillis: w.m.Moment.UnixMilli()})
+	r.notes = archive.NoteOnce(ctx, r.cluster, &kringv1.NoteBackupRequest{BackupUnixMillis: w.m.Moment.UnixMilli()})
 	if _, err := r.notes(); err != nil {
 		r.Say(fmt.Sprintf("the backup is complete, but the coordinators have not noted it (%v): kring status and the metrics do not "+
 			"show it, and old backups stay", err))

@@ -10,11 +10,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/ring"
 )
 
-var quiet = Common{Parallel: 1, Say: func(string) {}, Progress: func(string, int64, int64) {}}
+var quiet = archive.Common{Parallel: 1, Say: func(string) {}, Progress: func(string, int64, int64) {}}
 
 func taking() TakeOptions { return TakeOptions{Common: quiet, fileBytes: 500} }
 
@@ -36,22 +38,26 @@ func backedUp(t *testing.T) (*model, *memory) {
 // requireMoments checks that no backup is damaged, and that each has the cluster's state at its moment.
 func requireMoments(t *testing.T, c *model, to *memory) (complete int) {
 	t.Helper()
-	infos, err := Verify(t.Context(), to, quiet)
+	infos, err := readback.Verify(t.Context(), to, quiet)
 	require.NoError(t, err)
 	for _, info := range infos {
 		require.Empty(t, info.Problem)
-		if info.State == Unfinished {
+		if info.State == archive.Unfinished {
 			continue
 		}
 		complete++
 		for _, prefix := range []string{"", "b/1"} {
-			r, err := newReader(t.Context(), to, info.m, []byte(prefix), quiet)
+			into, o := newModel(c.id, 1, 1), restoringAll()
+			o.At, o.Prefix, o.ToPrefix, o.Versions, o.BatchKeys = info.Moment, []byte(prefix), []byte(prefix), readback.VersionsKeep, 0
+			want := below(c.moments[info.Moment.UnixMilli()], prefix)
+			result, err := readback.Restore(t.Context(), into, &memory{files: maps.Clone(to.files)}, o)
+			if len(want) == 0 {
+				require.ErrorContains(t, err, "has no keys")
+				continue
+			}
 			require.NoError(t, err)
-			got := map[string]string{}
-			counts, err := r.count(t.Context(), quiet, func(rec *record) error { got[string(rec.Key)] = string(rec.Value); return nil })
-			require.NoError(t, err)
-			require.Equal(t, below(c.moments[info.Moment.UnixMilli()], prefix), got)
-			require.EqualValues(t, len(got), sum(counts))
+			require.Equal(t, want, into.values())
+			require.EqualValues(t, len(want), result.Written)
 		}
 	}
 	return complete
@@ -115,7 +121,7 @@ func TestBackupCutOffAtEveryCall(t *testing.T) {
 			taken, err := Take(t.Context(), c, to, o)
 			require.NoError(t, err)
 			require.Equal(t, 1, requireMoments(t, c, to))
-			require.Len(t, to.files, len(taken.m.Files)+3, "only the manifest, the writer and the operator's file stay beside the data")
+			require.Len(t, to.files, len(taken.Manifest.Files)+3, "only the manifest, the writer and the operator's file stay beside the data")
 			require.Contains(t, to.files, "notes.txt")
 			resumed = resumed || c.pages < whole/2
 		}
@@ -134,7 +140,7 @@ func TestIncrements(t *testing.T) {
 	}
 	full := take(t, c, to)
 	require.Equal(t, "full", full.Kind)
-	delete(to.files, full.m.Files[0].Name)
+	delete(to.files, full.Manifest.Files[0].Name)
 	require.Equal(t, "full", take(t, c, to).Kind, "no backup builds on a missing file")
 }
 
@@ -167,7 +173,7 @@ func TestTargetHasOneClusterAndOneWriter(t *testing.T) {
 
 func TestDamageIsFoundBeforeAnyWrite(t *testing.T) {
 	_, from := backedUp(t)
-	delete(from.files, claims.name(0))
+	delete(from.files, archive.Claims.Name(0))
 	for name, good := range maps.Clone(from.files) {
 		broken := [][]byte{nil, good[:len(good)-1]}
 		for at := 0; at < len(good); at += 7 {
@@ -176,15 +182,15 @@ func TestDamageIsFoundBeforeAnyWrite(t *testing.T) {
 			broken = append(broken, b)
 		}
 		for _, from.files[name] = range broken {
-			infos, err := Verify(t.Context(), from, quiet)
+			infos, err := readback.Verify(t.Context(), from, quiet)
 			require.NoError(t, err)
 			require.Contains(t, infos[0].Problem, name)
 			into := newModel("source", 2, 1)
-			_, err = Restore(t.Context(), into, from, restoringAll())
-			require.ErrorIs(t, err, ErrDamaged)
+			_, err = readback.Restore(t.Context(), into, from, restoringAll())
+			require.ErrorIs(t, err, archive.ErrDamaged)
 			require.Empty(t, into.values())
 			require.Empty(t, into.notes)
-			delete(from.files, damagedPrefix+name)
+			delete(from.files, archive.DamagedPrefix+name)
 		}
 		from.files[name] = good
 	}
@@ -198,28 +204,28 @@ func FuzzDecoders(f *testing.F) {
 	f.Add([]byte(`{"cluster":{"replicas":3},"access":"EgMKAWE="}`), uint8(0))
 	f.Add([]byte("restoring-1-2-01234567-89abcdef"), uint8(0))
 	f.Fuzz(func(t *testing.T, b []byte, count uint8) {
-		if m, err := decodeManifest(checkpoints.name(0), fmt.Appendf(nil, `{"format":1,"sha256":%q,"backup":%s}`, checksum(b), b)); err == nil {
+		if m, err := archive.DecodeManifest(archive.Checkpoints.Name(0), fmt.Appendf(nil, `{"format":1,"sha256":%q,"backup":%s}`, archive.Checksum(b), b)); err == nil {
 			for _, f := range m.Files {
 				require.NotContains(t, f.Name, "/")
 			}
 		}
-		packed, err := compress(b)
+		packed, err := archive.Compress(b)
 		require.NoError(t, err)
-		if pages, err := decodeIndex(file{Bytes: 100, IndexSHA256: checksum(packed)}, packed, 2, decompress); err == nil {
+		if pages, err := archive.DecodeIndex(archive.File{Bytes: 100, IndexSHA256: archive.Checksum(packed)}, packed, 2, archive.Decompress); err == nil {
 			for _, p := range pages {
-				require.True(t, p.offset >= 0 && p.offset+p.Bytes <= 100 && p.Partition < 2)
+				require.True(t, p.Offset >= 0 && p.Offset+p.Bytes <= 100 && p.Partition < 2)
 			}
 		}
-		if _, err := (&manifest{Settings: packed}).settings(quiet.SecretKeys); err != nil {
-			require.ErrorIs(t, err, ErrDamaged)
+		if _, err := (&archive.Manifest{Settings: packed}).ReadSettings(quiet.SecretKeys); err != nil {
+			require.ErrorIs(t, err, archive.ErrDamaged)
 		}
-		for _, pin := range pins(map[string]int64{string(b): 0}) {
-			require.Equal(t, string(b), pin.name())
+		for _, pin := range archive.Pins(map[string]int64{string(b): 0}) {
+			require.Equal(t, string(b), pin.Name())
 		}
-		require.Equal(t, b != nil, (&position{Mark: b}).mark() != nil)
-		p := page{CRC: crc32.Checksum(packed, castagnoli), Records: uint32(count)}
-		if _, err := p.decode(packed, decompress); err != nil {
-			require.ErrorIs(t, err, ErrDamaged)
+		require.Equal(t, b != nil, (&archive.Position{Mark: b}).DecodedMark() != nil)
+		p := archive.Page{CRC: crc32.Checksum(packed, archive.Castagnoli), Records: uint32(count)}
+		if _, err := p.Decode(packed, archive.Decompress); err != nil {
+			require.ErrorIs(t, err, archive.ErrDamaged)
 		}
 	})
 }
@@ -268,23 +274,23 @@ func corrupt(to *memory, name string) (repair func()) {
 func TestNoBackupBuildsOnKnownDamage(t *testing.T) {
 	for name, find := range map[string]func(*memory){
 		"verify": func(to *memory) {
-			_, err := Verify(t.Context(), to, quiet)
+			_, err := readback.Verify(t.Context(), to, quiet)
 			require.NoError(t, err)
 		},
 		"restore": func(to *memory) {
-			_, err := Restore(t.Context(), newModel("source", 1, 1), to, restoringAll())
-			require.ErrorIs(t, err, ErrDamaged)
+			_, err := readback.Restore(t.Context(), newModel("source", 1, 1), to, restoringAll())
+			require.ErrorIs(t, err, archive.ErrDamaged)
 		},
 	} {
 		c, to := backedUp(t)
-		repair := corrupt(to, take(t, c, to).m.Files[0].Name)
+		repair := corrupt(to, take(t, c, to).Manifest.Files[0].Name)
 		find(to)
 		require.Equal(t, "full", take(t, c, to).Kind, name)
 		repair()
 		require.Equal(t, 3, requireMoments(t, c, to))
-		infos, err := List(t.Context(), to, quiet)
+		infos, err := readback.List(t.Context(), to, quiet)
 		require.NoError(t, err)
-		require.Equal(t, Complete, infos[0].State, "verify has removed the mark")
+		require.Equal(t, archive.Complete, infos[0].State, "verify has removed the mark")
 	}
 }
 
@@ -295,7 +301,7 @@ func TestResumedBackupChecksItsFiles(t *testing.T) {
 	_, err := Take(t.Context(), c, to, taking())
 	require.ErrorIs(t, err, target.ErrFull)
 	to.full = nil
-	checkpoint, err := readManifest(t.Context(), to, checkpoints.name(0))
+	checkpoint, err := archive.ReadManifest(t.Context(), to, archive.Checkpoints.Name(0))
 	require.NoError(t, err)
 	corrupt(to, checkpoint.Files[0].Name)
 	take(t, c, to)
@@ -340,9 +346,9 @@ func TestLateCheckpointOfAnotherRunStopsNoBackup(t *testing.T) {
 		c, to := newModel("source", 4, 1), newMemory()
 		to.immutable = true
 		c.churn(200)
-		name, planted := checkpoints.name(taken), false
+		name, planted := archive.Checkpoints.Name(taken), false
 		to.full = func() bool {
-			if _, due := to.files[checkpoints.name(max(taken-1, 0))]; !planted && (due || taken == 0 && len(to.files) > 0) {
+			if _, due := to.files[archive.Checkpoints.Name(max(taken-1, 0))]; !planted && (due || taken == 0 && len(to.files) > 0) {
 				to.files[name], planted = []byte("late"), true
 			}
 			return false
@@ -366,21 +372,21 @@ func TestOneUnreadableFileHidesNoBackup(t *testing.T) {
 	}
 	to.reading = func(name string) error {
 		switch name {
-		case backups[0].m.Files[0].Name: // a prune comes between
-			delete(to.files, manifestName(backups[0].Moment))
+		case backups[0].Manifest.Files[0].Name: // a prune comes between
+			delete(to.files, archive.ManifestName(backups[0].Moment))
 			delete(to.files, name)
-		case manifestName(backups[1].Moment), backups[3].m.Files[0].Name, checkpoints.name(0):
+		case archive.ManifestName(backups[1].Moment), backups[3].Manifest.Files[0].Name, archive.Checkpoints.Name(0):
 			return target.ErrArchived
 		}
 		return nil
 	}
-	infos, err := Verify(t.Context(), to, quiet)
+	infos, err := readback.Verify(t.Context(), to, quiet)
 	require.NoError(t, err)
 	var states []string
 	for _, info := range infos {
 		states = append(states, info.State)
 	}
-	require.Equal(t, []string{Unreadable, Complete, Unreadable}, states)
+	require.Equal(t, []string{archive.Unreadable, archive.Complete, archive.Unreadable}, states)
 	require.NotNil(t, infos[1].Keys)
 	take(t, c, to)
 }
@@ -409,7 +415,7 @@ func TestClockThatRepeatsItself(t *testing.T) {
 		c.put("k", fmt.Sprint(i))
 		take(t, c, to)
 		into := newModel("source", 1, 1)
-		_, err := Restore(t.Context(), into, to, restoringAll())
+		_, err := readback.Restore(t.Context(), into, to, restoringAll())
 		require.NoError(t, err)
 		require.Equal(t, c.values(), into.values())
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
@@ -23,13 +24,13 @@ const (
 type writer struct {
 	target     target.Target
 	claim      *claim
-	checkpoint slot
+	checkpoint archive.Slot
 	keys       crypt.PublicKeys
-	m          *manifest // its positions include the pages in data
+	m          *archive.Manifest // its positions include the pages in data
 
 	limit   int // fileBytes
 	data    []byte
-	index   []page
+	index   []archive.Page
 	pending int // bytes of data and index
 	flushed time.Time
 	saved   int // files in the last checkpoint
@@ -37,14 +38,14 @@ type writer struct {
 
 // step is a page, and the position of its partition after it.
 type step struct {
-	page     page
+	page     archive.Page
 	data     []byte
-	position position
+	position archive.Position
 }
 
 func (w *writer) add(ctx context.Context, s *step) error {
 	w.m.Partitions[s.page.Partition] = s.position
-	if s.page.Records > 0 || s.page.Kind != kindLog {
+	if s.page.Records > 0 || s.page.Kind != archive.KindLog {
 		w.data, w.index = append(slices.Grow(w.data, max(w.limit-len(w.data), 0)), s.data...), append(w.index, s.page)
 		w.pending += len(s.data) + indexItem + len(s.page.First) + len(s.page.Last)
 	}
@@ -64,23 +65,23 @@ func (w *writer) writeCheckpoint(ctx context.Context) error {
 	m := *w.m
 	m.Partitions = slices.Clone(m.Partitions)
 	for i, p := range m.Partitions {
-		if m.encrypted() && p.ScanFrom != nil {
-			m.Partitions[i] = p.emptied()
+		if m.Encrypted() && p.ScanFrom != nil {
+			m.Partitions[i] = p.Emptied()
 		}
 	}
-	b, err := m.encode()
+	b, err := m.Encode()
 	if err != nil {
 		return err
 	}
-	if err := w.checkpoint.put(ctx, w.target, b); !errors.Is(err, target.ErrRefused) {
+	if err := w.checkpoint.Put(ctx, w.target, b); !errors.Is(err, target.ErrRefused) {
 		return err
 	}
 	// The target forbids overwrites, and another run has taken the name. A run that has lost its claim does that once at most.
 	if err := w.claim.check(ctx); err != nil {
 		return err
 	}
-	w.checkpoint.exists = true
-	return w.checkpoint.put(ctx, w.target, b)
+	w.checkpoint.Exists = true
+	return w.checkpoint.Put(ctx, w.target, b)
 }
 
 // flush writes the waiting pages as a data file, and checks the claim.
@@ -90,13 +91,13 @@ func (w *writer) flush(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if index, err = pack(index, w.keys); err != nil {
+		if index, err = archive.Pack(index, w.keys); err != nil {
 			return err
 		}
 		data := append(w.data, index...)
-		f := file{
-			Name: w.claim.newDataName(w.m.encrypted()), Bytes: int64(len(data)), SHA256: checksum(data),
-			IndexBytes: int64(len(index)), IndexSHA256: checksum(index),
+		f := archive.File{
+			Name: w.claim.newDataName(w.m.Encrypted()), Bytes: int64(len(data)), SHA256: archive.Checksum(data),
+			IndexBytes: int64(len(index)), IndexSHA256: archive.Checksum(index),
 		}
 		if err := w.target.Put(ctx, f.Name, data); err != nil {
 			return err
@@ -108,11 +109,11 @@ func (w *writer) flush(ctx context.Context) error {
 }
 
 // finish completes the backup. before is the target after the claim.
-func (w *writer) finish(ctx context.Context, moment time.Time, before *catalog) error {
+func (w *writer) finish(ctx context.Context, moment time.Time, before *archive.Catalog) error {
 	if err := w.flush(ctx); err != nil {
 		return err
 	}
-	for w.m.Moment = moment.UTC(); before.uses(manifestName(w.m.Moment)); { // the clock has stepped back
+	for w.m.Moment = moment.UTC(); before.Uses(archive.ManifestName(w.m.Moment)); { // the clock has stepped back
 		w.m.Moment = w.m.Moment.Add(time.Millisecond)
 	}
 	if !w.m.Moment.After(w.m.After) {
@@ -121,11 +122,11 @@ func (w *writer) finish(ctx context.Context, moment time.Time, before *catalog) 
 	if w.m.Increments == 0 {
 		w.m.FullBytes = w.m.NewBytes
 	}
-	b, err := w.m.encode()
+	b, err := w.m.Encode()
 	if err != nil {
 		return err
 	}
-	if err := w.target.Put(ctx, manifestName(w.m.Moment), b); err != nil {
+	if err := w.target.Put(ctx, archive.ManifestName(w.m.Moment), b); err != nil {
 		return err
 	}
 	// A run that claims the target after this check sees the manifest, and keeps its files.
@@ -136,5 +137,5 @@ func (w *writer) finish(ctx context.Context, moment time.Time, before *catalog) 
 	if err != nil {
 		return err
 	}
-	return w.m.checkListing(sizes)
+	return w.m.CheckListing(sizes)
 }

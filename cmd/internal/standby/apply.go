@@ -2,19 +2,17 @@ package standby
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/internal/ownkeys"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -31,68 +29,37 @@ type record = kringv1.BackupRecord
 // errVersions means that an ETag of the source could match a key of the standby.
 var errVersions = errors.New("the versions of the source approach those of this cluster")
 
-// applier brings a standby to the newest cut of its source. After an error, it continues where it was.
+// applier brings a standby to the newest cut of its source. After an error, it continues where it was. state.go has its states.
 type applier struct {
 	Options
 	*hold
 	source     Source
 	id         string   // of the standby
-	partitions uint32   // likewise; 0: not known yet
+	partitions uint32   // of the standby; 0: not known yet
 	prefixes   []string // of the stamps
 
-	proof   proof
-	failed  atomic.Bool // a write has, since the proof was read
-	decided bool        // the record says that the cluster was promoted, so only the fence may be missing
-	loading *loading    // nil: this process has begun no load
-	ahead   lookAhead   // while the standby is full
+	proof   *proof
+	opened  *openedLoad // nil: this process has begun no load
+	ahead   lookAhead   // the deletes that the state full has applied
 	highest uint64      // of the source's versions that this process has seen
 	changed time.Time   // when a step last had keys
 }
 
 func newApplier(h *hold, source Source, o Options) *applier {
-	return &applier{Options: o, hold: h, source: source, id: h.state.GetClusterId(), changed: time.Now()}
+	return &applier{Options: o, hold: h, source: source, id: h.state.GetClusterId(), proof: new(proof), changed: time.Now()}
 }
 
-// catchUp applies all cuts that the target has. Unless it returns an error, the keys then have exactly the state of one cut.
-// problem says why that may not be the newest one.
-func (a *applier) catchUp(ctx context.Context) (problem, err error) {
-	problem, err = a.pass(ctx)
-	if errors.Is(err, errRecovered) {
-		problem, err = a.pass(ctx)
-	}
-	if isFull(err) {
-		err = cmp.Or(a.makeRoom(ctx), errFull)
-	}
-	return problem, err
-}
-
-func (a *applier) pass(ctx context.Context) (problem, err error) {
-	if err = a.check(ctx); err == nil && a.look().GetApplied() == nil {
-		err = a.load(ctx, nil)
-	}
-	if err != nil {
-		return nil, err
-	}
-	problem, err = a.applySegments(ctx)
-	if errors.Is(err, backup.ErrGap) || errors.Is(err, errVersions) {
-		if err = a.load(ctx, err); err == nil {
-			problem, err = a.applySegments(ctx)
-		}
-	}
-	return problem, err
-}
-
-func readingOf(p *progress) backup.Reading {
-	return backup.Reading{Cluster: p.GetSource(), Applied: p.GetApplied(), Applying: p.GetApplying(), Moment: time.UnixMilli(p.GetMomentUnixMillis())}
+func readingOf(p *progress) readback.Reading {
+	return readback.Reading{Cluster: p.GetSource(), Applied: p.GetApplied(), Applying: p.GetApplying(), Moment: time.UnixMilli(p.GetMomentUnixMillis())}
 }
 
 func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
-	end, err := a.source.Follow(ctx, readingOf(a.look()), func(s *backup.Step) error { return a.step(ctx, s) })
+	end, err := a.source.Follow(ctx, readingOf(a.look()), func(s *readback.Step) error { return a.step(ctx, s) })
 	if err != nil {
 		return nil, err
 	}
 	if a.proof.keeps && slices.Contains(a.proof.counted, 0) { // the standby has begun below role.RecordLevel
-		if err := a.save(ctx, func(*progress) {}); err != nil {
+		if err := a.saveProgress(ctx, func(*progress) {}); err != nil {
 			return nil, err
 		}
 		if err := a.stampAll(ctx, a.look().GetMomentUnixMillis(), func(*progress) {}); err != nil {
@@ -100,7 +67,7 @@ func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
 		}
 	}
 	if p := a.look(); end.Until.UnixMilli() > p.GetMomentUnixMillis() || end.Beyond && p.GetSourceReadOnly() {
-		err = a.save(ctx, func(p *progress) {
+		err = a.saveProgress(ctx, func(p *progress) {
 			p.MomentUnixMillis, p.SourceReadOnly = max(p.MomentUnixMillis, end.Until.UnixMilli()), p.SourceReadOnly && !end.Beyond
 		})
 	}
@@ -108,7 +75,7 @@ func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
 }
 
 // step applies a step.
-func (a *applier) step(ctx context.Context, s *backup.Step) error {
+func (a *applier) step(ctx context.Context, s *readback.Step) error {
 	a.highest = max(a.highest, s.Highest)
 	if a.highest+ring.OverrideGap >= a.look().GetLowestVersion() { // the gap covers the writes that no segment has
 		return errVersions
@@ -117,21 +84,21 @@ func (a *applier) step(ctx context.Context, s *backup.Step) error {
 		return err
 	}
 	a.ahead = lookAhead{}
-	return a.commit(ctx, func(p *progress) {
+	return a.commitWrites(ctx, func(p *progress) {
 		p.Applied, p.Applying, p.MomentUnixMillis, p.SourceReadOnly, p.TokensStale = s.Toward, nil, s.Moment.UnixMilli(), s.ReadOnly, s.TokensStale
 	})
 }
 
 // apply writes the tokens and some records of a step. It first notes how far the step reaches, so that a later process knows which
 // keys may have changed.
-func (a *applier) apply(ctx context.Context, s *backup.Step, records []*record) error {
+func (a *applier) apply(ctx context.Context, s *readback.Step, records []*record) error {
 	if records = slices.DeleteFunc(records, staysBehind); len(records) == 0 && s.Tokens == nil {
 		return nil
 	}
 	if len(records) > 0 {
 		a.changed = time.Now()
 	}
-	if err := a.save(ctx, func(p *progress) { p.Applying = s.Toward }); err != nil {
+	if err := a.saveProgress(ctx, func(p *progress) { p.Applying = s.Toward }); err != nil {
 		return err
 	}
 	if err := a.copyTokens(ctx, s.Tokens); err != nil {
@@ -165,7 +132,7 @@ func (a *applier) stampAll(ctx context.Context, moment int64, change func(*progr
 	if err := a.write(ctx, nil, moment, true); err != nil {
 		return err
 	}
-	return a.commit(ctx, change)
+	return a.commitWrites(ctx, change)
 }
 
 // write applies records of different keys, of a moment. It sends those of a partition together and in order, so that readers rarely
@@ -213,7 +180,7 @@ func (a *applier) send(ctx context.Context, fence uint64, batch []*record) error
 	err := a.cluster.ApplyChanges(ctx, &kringv1.ApplyChangesRequest{ClusterId: a.id, Fence: fence, Records: batch})
 	if err != nil {
 		a.spoil()
-		a.failed.Store(true)
+		a.proof.broken.Store(true)
 	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -24,18 +25,19 @@ var (
 
 // proof is what an applier has read in the keys, and has written since.
 type proof struct {
-	at         time.Time // of the reading; zero: it no longer holds
-	recoveries uint64    // as in FenceState, before the reading
-	keeps      bool      // the cluster level allows a record
-	least      int64     // as in verdict
-	tokens     int64     // as in StandbyRecord
-	counted    []uint64  // as StandbyRecord.stamps
-	rounds     [][]uint64
+	at         time.Time   // when the applier read the keys; zero: the proof no longer holds
+	broken     atomic.Bool // a write has failed since then
+	recoveries uint64      // as in FenceState, before the reading
+	keeps      bool        // the cluster level allows a record
+	least      int64       // as in verdict
+	tokens     int64       // as in StandbyRecord
+	counted    []uint64    // as StandbyRecord.stamps
+	rounds     [][]uint64  // of the stamps that each partition may have
 }
 
-// check takes the progress from the keys, unless nothing can have changed them since the last call.
-func (a *applier) check(ctx context.Context) error {
-	if !a.failed.Swap(false) && time.Since(a.proof.at) < checkEvery && a.proof.holds(a.known()) {
+// checkKeys takes the progress from the keys, unless nothing can have changed them since the last call.
+func (a *applier) checkKeys(ctx context.Context) error {
+	if !a.proof.broken.Load() && time.Since(a.proof.at) < checkEvery && a.proof.holds(a.known()) {
 		return nil
 	}
 	a.proof.at = time.Time{}
@@ -44,25 +46,25 @@ func (a *applier) check(ctx context.Context) error {
 		return err
 	}
 	noted := a.look()
-	a.decided = e.record.GetPromoted()
-	if a.decided {
+	decided := e.record.GetPromoted()
+	if decided {
 		noted = e.record.GetProgress()
 	}
 	v := e.judge(noted, s)
-	if v.doubt != "" && !a.decided && (noted.GetApplied() != nil || noted.GetLoad() != nil || noted.GetSource() != v.Source) {
+	if v.doubt != "" && !decided && (noted.GetApplied() != nil || noted.GetLoad() != nil || noted.GetSource() != v.Source) {
 		a.Say("warning: the standby must load a backup again, because " + v.doubt)
 	}
 	if keepsRecord(s) {
 		v.Recoveries = s.GetRecoveries()
 	}
-	a.replace(v.progress)
-	if a.decided { // clients may have written, so the keys are no proven state of the source
+	a.setProgress(v.progress)
+	if decided { // clients may have written, so the keys are no proven state of the source
 		return errWritten
 	}
 	if err := a.report(ctx, true); err != nil {
 		return err
 	}
-	a.proof = proof{
+	a.proof = &proof{
 		at: time.Now(), recoveries: s.GetRecoveries(), keeps: keepsRecord(s), least: v.least, rounds: e.rounds, counted: make([]uint64, a.partitions),
 		tokens: min(e.record.GetTokensUnixMillis(), s.GetTokensUnixMillis()),
 	}
@@ -95,8 +97,8 @@ func (p *proof) holds(s *kringv1.FenceState) bool {
 	return !s.GetStandby().GetLost() && s.GetRecoveries() == p.recoveries && keepsRecord(s) == p.keeps
 }
 
-// confirm returns nil if no write since the last check can have vanished.
-func (a *applier) confirm(ctx context.Context) error {
+// confirmProof returns nil if no write since the last check can have vanished.
+func (a *applier) confirmProof(ctx context.Context) error {
 	if err := a.report(ctx, false); err != nil {
 		return err
 	}
@@ -106,8 +108,8 @@ func (a *applier) confirm(ctx context.Context) error {
 	return nil
 }
 
-// replace replaces the progress, but not what describes this process.
-func (a *applier) replace(next *progress) {
+// setProgress replaces the progress, but not what describes this process.
+func (a *applier) setProgress(next *progress) {
 	a.update(func(p *progress) {
 		report, target, problem := p.Report, p.Target, p.Problem
 		proto.Reset(p)
@@ -116,20 +118,20 @@ func (a *applier) replace(next *progress) {
 	})
 }
 
-// save changes the progress: first in the keys, and then at the coordinators.
-func (a *applier) save(ctx context.Context, change func(*progress)) error {
+// saveProgress changes the progress: first in the keys, and then at the coordinators.
+func (a *applier) saveProgress(ctx context.Context, change func(*progress)) error {
 	next := a.look()
 	change(next)
 	if err := a.writeRecord(ctx, next, false); err != nil {
 		return err
 	}
-	a.replace(next)
+	a.setProgress(next)
 	return a.report(ctx, false)
 }
 
-// commit is save for a progress that counts the writes so far.
-func (a *applier) commit(ctx context.Context, change func(*progress)) error {
-	if err := a.confirm(ctx); err != nil {
+// commitWrites is saveProgress for a progress that counts the writes so far.
+func (a *applier) commitWrites(ctx context.Context, change func(*progress)) error {
+	if err := a.confirmProof(ctx); err != nil {
 		return err
 	}
 	for id, rounds := range a.proof.rounds {
@@ -138,7 +140,7 @@ func (a *applier) commit(ctx context.Context, change func(*progress)) error {
 		}
 	}
 	a.noteProblem(nil)
-	return a.save(ctx, change)
+	return a.saveProgress(ctx, change)
 }
 
 // writeRecord gives p the next round, and writes it.

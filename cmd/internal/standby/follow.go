@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -77,7 +78,7 @@ func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1
 }
 
 func wrongArguments(err error) bool {
-	return errors.Is(err, crypt.ErrWrongKey) || errors.Is(err, backup.ErrNotContinuous)
+	return errors.Is(err, crypt.ErrWrongKey) || errors.Is(err, readback.ErrNotContinuous)
 }
 
 // closeEmpty makes an empty cluster read-only. Only then is it certain that the cluster has no keys.
@@ -137,7 +138,7 @@ func awaitTurn(ctx context.Context, c Cluster, o Options) (*kringv1.FenceState, 
 
 // follow applies the cuts as they come, until ctx ends or the hold is lost.
 func (a *applier) follow(ctx context.Context) error {
-	a.update(func(p *progress) { p.Target = backup.TargetName(a.Target) })
+	a.update(func(p *progress) { p.Target = archive.TargetName(a.Target) })
 	a.Say("this cluster is a standby, and follows " + a.Target)
 	ctx, stop := a.keepReporting(ctx)
 	defer stop()
@@ -150,7 +151,7 @@ func (a *applier) follow(ctx context.Context) error {
 		case errors.Is(err, errWritten):
 			a.noteProblem(err)
 			return errors.Join(err, a.report(ctx, false))
-		case errors.Is(err, backup.ErrOlder):
+		case errors.Is(err, readback.ErrOlder):
 			err = fmt.Errorf("%w\nThe standby keeps its keys. Check TARGET, or start the continuous backup at the source", err)
 		}
 		f.idle = time.Since(a.changed) > idleAfter

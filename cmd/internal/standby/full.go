@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -27,14 +27,14 @@ func isFull(err error) bool {
 
 // lookAhead lets the deletes of the source pass the older writes that do not fit into a full standby.
 type lookAhead struct {
-	reached *backup.Place   // the deletes up to this cut are applied; nil: none
+	reached *readback.Place // the deletes up to this cut are applied; nil: none
 	deleted map[string]bool // some keys that do not exist at that cut
 	bytes   int
 }
 
 // makeRoom applies the deletes and the tokens of all cuts that the target has.
 func (a *applier) makeRoom(ctx context.Context) error {
-	if err := a.check(ctx); err != nil || a.look().GetApplied() == nil {
+	if err := a.checkKeys(ctx); err != nil || a.look().GetApplied() == nil {
 		return err
 	}
 	l, from := a.ahead, readingOf(a.look())
@@ -44,9 +44,9 @@ func (a *applier) makeRoom(ctx context.Context) error {
 	} else {
 		l = lookAhead{deleted: make(map[string]bool)}
 	}
-	_, err := a.source.Follow(ctx, from, func(s *backup.Step) error {
+	_, err := a.source.Follow(ctx, from, func(s *readback.Step) error {
 		l.note(s)
-		if err := a.save(ctx, func(p *progress) { p.Applying = s.Toward }); err != nil {
+		if err := a.saveProgress(ctx, func(p *progress) { p.Applying = s.Toward }); err != nil {
 			return err
 		}
 		return a.apply(ctx, s, slices.DeleteFunc(s.Records, func(r *record) bool { return !isDelete(r) }))
@@ -59,7 +59,7 @@ func (a *applier) makeRoom(ctx context.Context) error {
 
 func isDelete(r *record) bool { return r.GetKind() == kringv1.BackupRecord_KIND_DELETED }
 
-func (l *lookAhead) note(s *backup.Step) {
+func (l *lookAhead) note(s *readback.Step) {
 	l.reached = s.Toward
 	for _, r := range s.Records {
 		switch key := string(r.GetKey()); {

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/ring"
@@ -258,7 +259,7 @@ func (h *history) checkPromoted(s *operated, r *Promoted, o PromoteOptions) {
 // checkMoment checks the claim that a site has exactly the keys of a moment.
 func (h *history) checkMoment(s *operated, moment int64) {
 	if want, known := h.moments[moment]; !known || !maps.Equal(want, s.values()) {
-		h.failf("%s claims the keys of %s, which are %v, and has %v", s.id, backup.Stamp(time.UnixMilli(moment)), want, s.values())
+		h.failf("%s claims the keys of %s, which are %v, and has %v", s.id, archive.Stamp(time.UnixMilli(moment)), want, s.values())
 	}
 	if moment < s.moment {
 		h.failf("%s has gone back from %d to %d", s.id, s.moment, moment)

@@ -11,7 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -27,25 +28,25 @@ const (
 var errNoRecord = errors.New("this standby has keys, but a recovery has lost the record of their source and moment, so the applier deletes " +
 	"none: start a new standby, or promote this one with --abandon")
 
-// loading is a load that this process can continue.
-type loading struct {
-	*backup.Base
-	walk   backup.Walk
+// openedLoad is a load that this process can continue.
+type openedLoad struct {
+	*readback.Base
+	walk   readback.Walk
 	before []uint64 // the positions of the standby when the load began; nil: it had no keys
 }
 
 // load gives the keys the state of a backup. It writes all keys of the backup, and then deletes those that it has not written.
 // cause is why the segments cannot bring the keys to the newest cut; nil: the keys are not those of a cut.
 func (a *applier) load(ctx context.Context, cause error) error {
-	if a.loading == nil || a.look().GetLoad() == nil {
+	if a.opened == nil || a.look().GetLoad() == nil {
 		a.endLoad()
 		if err := a.openLoad(ctx, cause); err != nil {
 			a.endLoad()
 			return err
 		}
 	}
-	l := a.loading
-	a.Say(fmt.Sprintf("loading the backup of %s, after %d of %d partitions", backup.Stamp(l.Backup), a.look().GetLoad().GetDone(), l.Partitions))
+	l := a.opened
+	a.Say(fmt.Sprintf("loading the backup of %s, after %d of %d partitions", archive.Stamp(l.Backup), a.look().GetLoad().GetDone(), l.Partitions))
 	err := a.copyTokens(ctx, l.Tokens)
 	if err == nil {
 		err = a.writeBackup(ctx)
@@ -58,7 +59,7 @@ func (a *applier) load(ctx context.Context, cause error) error {
 			p.Load, p.Applied, p.MomentUnixMillis, p.TokensStale = nil, l.Place, l.Moment.UnixMilli(), l.TokensStale
 		})
 	}
-	if err == nil || errors.Is(err, backup.ErrDamaged) || errors.Is(err, fs.ErrNotExist) { // a newer backup may have replaced it
+	if err == nil || errors.Is(err, archive.ErrDamaged) || errors.Is(err, fs.ErrNotExist) { // a newer backup may have replaced it
 		a.endLoad()
 	}
 	if err != nil {
@@ -72,18 +73,18 @@ func (a *applier) load(ctx context.Context, cause error) error {
 }
 
 func (a *applier) endLoad() {
-	if a.loading == nil {
+	if a.opened == nil {
 		return
 	}
-	if err := a.loading.Close(); err != nil {
+	if err := a.opened.Close(); err != nil {
 		a.Say(fmt.Sprintf("cannot close a temporary file: %v", err))
 	}
-	a.loading = nil
+	a.opened = nil
 }
 
 // noteLoad commits a change of the progress during a load, which may have written to every partition.
 func (a *applier) noteLoad(ctx context.Context, change func(*progress)) error {
-	moment := min(a.look().GetMomentUnixMillis(), a.loading.Moment.UnixMilli())
+	moment := min(a.look().GetMomentUnixMillis(), a.opened.Moment.UnixMilli())
 	a.proof.least = moment
 	return a.stampAll(ctx, moment, change)
 }
@@ -109,18 +110,18 @@ func (a *applier) openLoad(ctx context.Context, cause error) error {
 			return err
 		}
 	}
-	a.loading = &loading{Base: base}
+	a.opened = &openedLoad{Base: base}
 	if err := checkSource(base, a.id, p, a.Target); err != nil {
 		return err
 	}
-	if a.loading.walk, err = base.Open(ctx); err != nil || base.Backup.Equal(wanted) {
+	if a.opened.walk, err = base.Open(ctx); err != nil || base.Backup.Equal(wanted) {
 		return err
 	}
 	return a.beginLoad(ctx, cause)
 }
 
 // checkSource returns an error unless a standby with this ID and progress may follow a backup.
-func checkSource(base *backup.Base, id string, p *progress, target string) error {
+func checkSource(base *readback.Base, id string, p *progress, target string) error {
 	switch source := p.GetSource(); {
 	case base.Cluster == id:
 		return fmt.Errorf("%s has the backups of this very cluster: give the gateways of the standby in --addr", target)
@@ -133,7 +134,7 @@ func checkSource(base *backup.Base, id string, p *progress, target string) error
 
 // beginLoad does everything before the first write of a load.
 func (a *applier) beginLoad(ctx context.Context, cause error) error {
-	l, first := a.loading, a.look().GetSource() == ""
+	l, first := a.opened, a.look().GetSource() == ""
 	var err error
 	if first {
 		if err = checkEmpty(ctx, a.cluster); errors.Is(err, errHasKeys) {
@@ -158,7 +159,7 @@ func (a *applier) beginLoad(ctx context.Context, cause error) error {
 		a.Say(fmt.Sprintf("warning: %v. The standby loads the newest backup again", cause))
 	}
 	clear(a.proof.counted)
-	err = a.save(ctx, func(p *progress) {
+	err = a.saveProgress(ctx, func(p *progress) {
 		p.Source, p.Applied, p.Applying, p.LowestVersion, p.SourceReadOnly = l.Cluster, nil, nil, slices.Min(before), false
 		p.Load = &kringv1.StandbyProgress_Load{BackupUnixMillis: l.Backup.UnixMilli(), Partitions: uint32(l.Partitions), First: first}
 	})
@@ -173,18 +174,18 @@ func (a *applier) raiseVersions(ctx context.Context) ([]uint64, error) {
 	if _, err := a.fence(ctx); err != nil {
 		return nil, err
 	}
-	a.highest = max(a.highest, a.loading.Highest)
+	a.highest = max(a.highest, a.opened.Highest)
 	before, err := a.positions(ctx)
 	if err != nil || slices.Min(before) >= a.highest+versionRoom/2 {
 		return before, err
 	}
-	if err := backup.RaiseVersions(ctx, a.cluster, a.Common, a.highest+versionRoom, a.Timeout); err != nil {
+	if err := readback.RaiseVersions(ctx, a.cluster, a.Common, a.highest+versionRoom, a.Timeout); err != nil {
 		return nil, fmt.Errorf("cannot raise the versions, which needs all nodes: %w", err)
 	}
 	if err := a.report(ctx, false); err != nil { // the coordinators count that as a recovery
 		return nil, err
 	}
-	if err := a.check(ctx); err != nil {
+	if err := a.checkKeys(ctx); err != nil {
 		return nil, err
 	}
 	return a.positions(ctx)
@@ -192,7 +193,7 @@ func (a *applier) raiseVersions(ctx context.Context) ([]uint64, error) {
 
 // writeBackup writes the keys of the backup's partitions that are not done.
 func (a *applier) writeBackup(ctx context.Context) error {
-	l := a.loading
+	l := a.opened
 	for from := int(a.look().GetLoad().GetDone()); from < l.Partitions; {
 		fence, err := a.fence(ctx)
 		if err != nil {
@@ -236,7 +237,7 @@ func (a *applier) deleteSurplus(ctx context.Context) error {
 	}
 	return a.eachPartition(ctx, "deleting surplus keys", 0, len(now), len(now), func(ctx context.Context, id int) error {
 		b := batcher{send: func(batch []*record) error { return a.send(ctx, fence, batch) }}
-		req := &kringv1.ReadPageRequest{ClusterId: a.id, Partition: uint32(id), Since: a.loading.before[id], Until: now[id]}
+		req := &kringv1.ReadPageRequest{ClusterId: a.id, Partition: uint32(id), Since: a.opened.before[id], Until: now[id]}
 		for more := true; more; {
 			page, err := a.cluster.ReadPage(ctx, req)
 			if err == nil {

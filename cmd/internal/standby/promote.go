@@ -7,8 +7,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -111,11 +112,12 @@ func (a *applier) finish(parent context.Context, o PromoteOptions) (err error) {
 	defer stop()
 	defer a.endLoad()
 	if o.Abandon {
-		err = a.check(ctx)
+		err = a.checkKeys(ctx)
 	} else {
 		err = a.catchUpLast(ctx, o.Lossless)
 	}
-	if err != nil && !errors.Is(err, errWritten) {
+	decided := errors.Is(err, errWritten) // the record notes the promotion, so only the fence is missing
+	if err != nil && !decided {
 		return err
 	}
 	p := a.look()
@@ -127,17 +129,17 @@ func (a *applier) finish(parent context.Context, o PromoteOptions) (err error) {
 	if o.Lossless && !p.SourceReadOnly {
 		return notLossless(a.look())
 	}
-	if !a.decided {
+	if !decided {
 		if err := a.notePromotion(ctx, p, o.Abandon); err != nil {
 			return err
 		}
 	}
-	a.replace(p)
-	return a.report(ctx, a.decided)
+	a.setProgress(p)
+	return a.report(ctx, decided)
 }
 
 func (a *applier) notePromotion(ctx context.Context, p *progress, abandon bool) error {
-	if err := a.confirm(ctx); err != nil {
+	if err := a.confirmProof(ctx); err != nil {
 		return err
 	}
 	err := a.writeRecord(ctx, p, true)
@@ -156,7 +158,7 @@ func (a *applier) catchUpLast(ctx context.Context, lossless bool) error {
 		switch p := a.look(); {
 		case ctx.Err() != nil || errors.Is(err, errReplaced) || errors.Is(err, errWritten):
 			return cmp.Or(context.Cause(ctx), err)
-		case err != nil && failures+1 < promotionTries && !errors.Is(err, backup.ErrOlder):
+		case err != nil && failures+1 < promotionTries && !errors.Is(err, readback.ErrOlder):
 			failures++
 			a.Say(fmt.Sprintf("trying again: %v", err))
 		case err != nil:
@@ -170,7 +172,7 @@ func (a *applier) catchUpLast(ctx context.Context, lossless bool) error {
 }
 
 func notLossless(p *progress) error {
-	moment := backup.Stamp(time.UnixMilli(p.GetMomentUnixMillis()))
+	moment := archive.Stamp(time.UnixMilli(p.GetMomentUnixMillis()))
 	switch {
 	case p.GetProblem() != "":
 		return fmt.Errorf("the source may have writes after %s, the last moment that can be read: %s. To do without them, omit --fail-on-gap",

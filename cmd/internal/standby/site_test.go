@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/gateway/api"
@@ -227,7 +227,7 @@ func (s *site) applyChanges(req *kringv1.ApplyChangesRequest) error {
 // process is the connection of one command to a site. A call may fail before or after its effect. A write takes some time, and may
 // arrive after its failure.
 type process struct {
-	backup.Cluster // the calls that nothing makes here
+	archive.Cluster // the calls that nothing makes here
 	*site
 	flaky  bool // its calls fail as often as the world says
 	reader bool // it is no administrator
@@ -423,10 +423,10 @@ func (p *process) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*
 	})
 }
 
-// control is the backup.Control of a process.
+// control is the archive.Control of a process.
 type control struct {
-	backup.Control // the calls of a restore
-	p              *process
+	archive.Control // the calls of a restore
+	p               *process
 }
 
 func (c control) Settings(context.Context) (api.Settings, api.Limits, error) {
@@ -435,7 +435,7 @@ func (c control) Settings(context.Context) (api.Settings, api.Limits, error) {
 
 func (c control) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
 	if c.p.reader {
-		return nil, backup.ErrNotAdmin
+		return nil, archive.ErrNotAdmin
 	}
 	return answer(ctx, c.p, func() (*kringv1.AccessList, error) {
 		list := &kringv1.AccessList{Version: c.p.state.Access.GetVersion()}

@@ -10,7 +10,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -18,7 +19,7 @@ import (
 
 // Cluster is what this package needs of a cluster. rest.Backups implements it. Each call but ApplyChanges retries for a limited time.
 type Cluster interface {
-	backup.Cluster
+	archive.Cluster
 	ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error)
 	NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error)
 	AwaitFence(ctx context.Context, number uint64) (down []string, err error)
@@ -26,15 +27,15 @@ type Cluster interface {
 	ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequest) error
 }
 
-// Source is a continuous backup. *backup.Tail implements it.
+// Source is a continuous backup. *readback.Tail implements it.
 type Source interface {
-	Base(ctx context.Context, wanted, least time.Time) (*backup.Base, error)
-	Follow(ctx context.Context, from backup.Reading, visit func(*backup.Step) error) (backup.End, error)
+	Base(ctx context.Context, wanted, least time.Time) (*readback.Base, error)
+	Follow(ctx context.Context, from readback.Reading, visit func(*readback.Step) error) (readback.End, error)
 }
 
 // Options are the options of Follow and Promote.
 type Options struct {
-	backup.Common
+	archive.Common
 	Target  string        // the location of the source
 	Timeout time.Duration // for copies to catch up after versions were raised
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/role"
@@ -26,7 +28,7 @@ type pair struct {
 	saving, applying *job
 }
 
-func following(t *testing.T, test func(*testing.T, *pair)) { followingAt(t, ring.NewestLevel, test) }
+func followingPair(t *testing.T, test func(*testing.T, *pair)) { followingAt(t, ring.NewestLevel, test) }
 
 func followingAt(t *testing.T, level uint32, test func(*testing.T, *pair)) {
 	inWorld(t, 1, func(w *world) {
@@ -81,7 +83,7 @@ func (p *pair) close() {
 }
 
 func TestAppliersEndWithThePromotion(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		second := p.standby.startApplier(p.target)
 		require.ErrorContains(t, p.applying.wait(), "has taken over")
 		require.False(t, p.mustPromote(PromoteOptions{}).Earlier)
@@ -92,7 +94,7 @@ func TestAppliersEndWithThePromotion(t *testing.T) {
 }
 
 func TestWrongClusterOrTargetChangesNothing(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		other := p.newSite("other", 1, ring.NewestLevel)
 		other.locked(func() { other.store(&record{Key: []byte("own")}) })
 		other.startBackup(backup.Retention{}, time.Hour, false)
@@ -128,7 +130,7 @@ func (r racing) AwaitFence(ctx context.Context, number uint64) ([]string, error)
 }
 
 func TestKeyThatArrivesWhileTheFenceClosesStays(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		c := racing{&process{site: p.newSite("new", 1, ring.NewestLevel)}}
 		source, o := c.options("applier", p.target)
 		require.ErrorIs(t, Follow(t.Context(), c, source, o), errHasKeys)
@@ -137,7 +139,7 @@ func TestKeyThatArrivesWhileTheFenceClosesStays(t *testing.T) {
 }
 
 func TestLosslessPromotionNeedsASourceThatIsStillReadOnly(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		lossless := PromoteOptions{Lossless: true}
 		_, err := p.standby.promote(p.target, lossless)
 		require.ErrorContains(t, err, "kring readonly on")
@@ -172,7 +174,7 @@ func TestLosslessPromotionNeedsASourceThatIsStillReadOnly(t *testing.T) {
 }
 
 func TestReadOnlyWaitsForEveryContinuousBackup(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		c := &process{site: p.source}
 		p.close()
 		p.saving.kill()
@@ -184,7 +186,7 @@ func TestReadOnlyWaitsForEveryContinuousBackup(t *testing.T) {
 }
 
 func TestTargetThatIsDown(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		p.target.change(func() { p.target.down = true })
 		settle()
 		require.Equal(t, errCut.Error(), p.problem())
@@ -198,7 +200,7 @@ func TestTargetThatIsDown(t *testing.T) {
 }
 
 func TestDamagedBackupAfterAGapCostsNoState(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		p.applying.kill()
 		keys := p.standby.has()
 		p.gap()
@@ -209,7 +211,7 @@ func TestDamagedBackupAfterAGapCostsNoState(t *testing.T) {
 			}
 		}
 		_, err := p.standby.promote(damaged, PromoteOptions{})
-		require.ErrorIs(t, err, backup.ErrDamaged)
+		require.ErrorIs(t, err, archive.ErrDamaged)
 		require.ErrorContains(t, err, "--abandon")
 		require.True(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
 		require.Equal(t, keys, p.standby.has())
@@ -217,7 +219,7 @@ func TestDamagedBackupAfterAGapCostsNoState(t *testing.T) {
 }
 
 func TestOlderCopyOfTheTargetCostsNoKey(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		older := p.target.copy()
 		p.gap()
 		p.requireFollows()
@@ -225,14 +227,14 @@ func TestOlderCopyOfTheTargetCostsNoKey(t *testing.T) {
 		keys := p.standby.has()
 		p.locked(func() { p.standby.replaceCoordinators(nil) })
 		_, err := p.standby.promote(older, PromoteOptions{})
-		require.ErrorIs(t, err, backup.ErrOlder)
+		require.ErrorIs(t, err, readback.ErrOlder)
 		require.True(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
 		require.Equal(t, keys, p.standby.has())
 	})
 }
 
 func TestRecoveriesCauseALoadOnlyIfKeysAreLost(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		var disks []partitionLog
 		p.locked(func() {
 			disks = slices.Clone(p.standby.logs)
@@ -258,7 +260,7 @@ func TestRecoveriesCauseALoadOnlyIfKeysAreLost(t *testing.T) {
 }
 
 func TestKeysOutvoteCoordinatorsThatHaveForgottenThePromotion(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		var saved []byte
 		var err error
 		p.locked(func() { saved, err = state.Encode(p.standby.state) })
@@ -277,7 +279,7 @@ func TestKeysOutvoteCoordinatorsThatHaveForgottenThePromotion(t *testing.T) {
 }
 
 func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		p.applying.kill()
 		c := &process{site: p.standby}
 		s, err := readState(t.Context(), c)
@@ -285,7 +287,7 @@ func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
 		h, err := takeHold(t.Context(), c, s, ring.FencePromoting)
 		require.NoError(t, err)
 		old := h.look()
-		h.update(func(p *progress) { p.Applying = &backup.Place{Segments: 9} })
+		h.update(func(p *progress) { p.Applying = &readback.Place{Segments: 9} })
 		require.NoError(t, h.report(t.Context(), false))
 		_, err = c.NoteStandby(t.Context(), &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: old}) // it arrives late
 		require.NoError(t, err)
@@ -298,7 +300,7 @@ func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
 }
 
 func TestApplierOutlastsAKilledPromotion(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		c := &process{site: p.standby}
 		s, err := readState(t.Context(), c)
 		require.NoError(t, err)
@@ -310,7 +312,7 @@ func TestApplierOutlastsAKilledPromotion(t *testing.T) {
 }
 
 func TestFullStandbyGetsTheDeletesThatFreeIt(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		each := func(kind kringv1.BackupRecord_Kind) {
 			p.locked(func() {
 				for i := range 50 {
@@ -337,7 +339,7 @@ func TestFullStandbyGetsTheDeletesThatFreeIt(t *testing.T) {
 }
 
 func TestNoRetentionMakesACurrentStandbyLoad(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		for _, keep := range []backup.Retention{{Last: 1}, {Within: time.Second}, {Daily: 14}, {Weekly: 1}, {Monthly: 1}} {
 			p.saving.kill()
 			p.saving = p.source.startBackup(keep, 3*time.Second, false)
@@ -352,7 +354,7 @@ func TestNoRetentionMakesACurrentStandbyLoad(t *testing.T) {
 }
 
 func TestVersionsOfTheSourceThatComeNearCauseALoad(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		var lowest uint64
 		p.locked(func() {
 			lowest = p.standby.state.Standby.GetProgress().GetLowestVersion()
@@ -367,7 +369,7 @@ func TestVersionsOfTheSourceThatComeNearCauseALoad(t *testing.T) {
 }
 
 func TestMessagesStayBehind(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		p.locked(func() { p.source.store(&record{Key: []byte(ownkeys.Messages + "m")}) })
 		settle()
 		require.NotContains(t, p.standby.has(), ownkeys.Messages+"m")
@@ -403,7 +405,7 @@ func TestRebuiltStandbyWithoutARecordKeepsItsKeys(t *testing.T) {
 }
 
 func TestTokensFollowAndOwnOnesStay(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		has := func(want ...string) {
 			t.Helper()
 			settle()
@@ -430,7 +432,7 @@ func TestTokensFollowAndOwnOnesStay(t *testing.T) {
 }
 
 func TestPromotionWarnsIfTheTokensNoLongerFollow(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		p.saving.kill()
 		p.source.startBackup(backup.Retention{}, time.Hour, true)
 		settle()
@@ -439,7 +441,7 @@ func TestPromotionWarnsIfTheTokensNoLongerFollow(t *testing.T) {
 }
 
 func TestIdleStandbyListsRarely(t *testing.T) {
-	following(t, func(t *testing.T, p *pair) {
+	followingPair(t, func(t *testing.T, p *pair) {
 		pass(idleAfter)
 		p.target.change(func() { p.target.listings = map[*process]int{} })
 		pass(10 * time.Minute)

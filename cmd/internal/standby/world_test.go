@@ -16,6 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	"github.com/kringdb/kring/internal/backoff"
@@ -50,7 +52,7 @@ func compressOnce(t *testing.T) {
 	o, to := p.common("backup"), reached{p.target, p}
 	_, err := backup.Take(t.Context(), p, to, backup.TakeOptions{Common: o})
 	require.NoError(t, err)
-	_, err = backup.Verify(t.Context(), to, o)
+	_, err = readback.Verify(t.Context(), to, o)
 	require.NoError(t, err)
 }
 
@@ -163,8 +165,8 @@ func (j *job) kill() {
 	}
 }
 
-func (p *process) common(name string) backup.Common {
-	return backup.Common{Parallel: 2, Progress: func(string, int64, int64) {}, Say: func(text string) {
+func (p *process) common(name string) archive.Common {
+	return archive.Common{Parallel: 2, Progress: func(string, int64, int64) {}, Say: func(text string) {
 		if !p.dead.Load() {
 			p.locked(func() { p.notef("%s of %s: %s", name, p.id, text) })
 		}
@@ -195,7 +197,7 @@ func (s *site) startBackup(keep backup.Retention, every time.Duration, reader bo
 
 func (p *process) options(name string, from *bucket) (Source, Options) {
 	o := Options{Common: p.common(name), Target: from.name, Timeout: time.Minute}
-	return backup.NewTail(reached{from, p}, o.Common), o
+	return readback.NewTail(reached{from, p}, o.Common), o
 }
 
 func (s *site) follow(ctx context.Context, p *process, from *bucket) error {

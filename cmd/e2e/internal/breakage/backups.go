@@ -6,6 +6,8 @@ import (
 
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/cmd/internal/chaos"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -54,20 +56,20 @@ func (b *Backups) values(ctx context.Context, prefix string) (map[string]string,
 // Restore returns what a restore of the last backup sends for each key with a prefix.
 func (b *Backups) Restore(ctx context.Context, prefix string) (map[string][]*kringv1.BackupRecord, error) {
 	into := &memoryCluster{records: make(map[string][]*kringv1.BackupRecord)}
-	_, err := backup.Restore(ctx, into, b.target, backup.RestoreOptions{
-		Common: quiet(1), Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: backup.VersionsKeep, // a memoryCluster takes one batch at a time
+	_, err := readback.Restore(ctx, into, b.target, readback.RestoreOptions{
+		Common: quiet(1), Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: readback.VersionsKeep, // a memoryCluster takes one batch at a time
 	})
 	return into.records, err
 }
 
-func quiet(parallel int) backup.Common {
-	return backup.Common{Parallel: parallel, Say: func(string) {}, Progress: func(string, int64, int64) {}}
+func quiet(parallel int) archive.Common {
+	return archive.Common{Parallel: parallel, Say: func(string) {}, Progress: func(string, int64, int64) {}}
 }
 
 // memoryCluster is an empty cluster that receives a restore.
 type memoryCluster struct {
-	backup.Cluster // nil: a restore that keeps the versions calls only the methods below
-	records        map[string][]*kringv1.BackupRecord
+	archive.Cluster // nil: a restore that keeps the versions calls only the methods below
+	records         map[string][]*kringv1.BackupRecord
 }
 
 func (*memoryCluster) HasKeys(context.Context, []byte) (bool, error) { return false, nil }

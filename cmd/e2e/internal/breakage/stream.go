@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/chaos"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -76,6 +77,6 @@ func (s *Stream) BackUpAndRestore(ctx context.Context, prefix string) (map[strin
 }
 
 // Verify returns the periods of the stream, after it has read all their segments.
-func (s *Stream) Verify(ctx context.Context) ([]backup.Period, error) {
-	return backup.Periods(ctx, s.target, quiet(backupParallel), true)
+func (s *Stream) Verify(ctx context.Context) ([]readback.Period, error) {
+	return readback.Periods(ctx, s.target, quiet(backupParallel), true)
 }

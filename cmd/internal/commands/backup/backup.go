@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
@@ -250,7 +251,7 @@ func (f *keysBackupFlags) once(ctx context.Context, cmd *cobra.Command, r *backu
 }
 
 func (f *keysBackupFlags) printTaken(cmd *cobra.Command, taken *backup.Taken, took time.Duration) error {
-	text := fmt.Sprintf("%s backup of %s is complete: %s added to %s in %s%s", taken.Kind, backup.Stamp(taken.Moment),
+	text := fmt.Sprintf("%s backup of %s is complete: %s added to %s in %s%s", taken.Kind, archive.Stamp(taken.Moment),
 		output.Size(uint64(taken.NewBytes)), taken.Target, took.Round(10*time.Millisecond), describeContents(&taken.Info))
 	if taken.Deleted > 0 {
 		text += fmt.Sprintf("; old backups deleted: %d", taken.Deleted)

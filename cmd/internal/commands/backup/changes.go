@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -56,7 +57,7 @@ func newBackupChanges() *cobra.Command {
 }
 
 // check returns the options that the flags give. All its errors are usage errors.
-func (f *backupChangesFlags) check(cmd *cobra.Command) (o backup.ChangesOptions, err error) {
+func (f *backupChangesFlags) check(cmd *cobra.Command) (o readback.ChangesOptions, err error) {
 	o.Prefix, o.Exact, o.Deletes = []byte(f.prefix+f.key), cmd.Flags().Changed("key"), f.deletes
 	if o.Exact && (f.key == "" || f.prefix != "") {
 		return o, exit.Usagef("give either --key with a key, or --prefix")
@@ -89,15 +90,15 @@ func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
 	defer end()
 	o.Common = common
 	rows := changeRows{w: cmd.OutOrStdout(), json: f.target.format == output.JSON, eachKey: f.eachKey}
-	reached, err := backup.Changes(ctx, t, o, rows.add)
+	reached, err := readback.Changes(ctx, t, o, rows.add)
 	switch err = errors.Join(err, rows.flush()); {
-	case errors.Is(err, backup.ErrNoBackup):
+	case errors.Is(err, archive.ErrNoBackup):
 		return exit.With(exit.NotFound, err)
 	case err != nil:
 		return err
 	case rows.printed == 0:
 		return exit.With(exit.NotFound, fmt.Errorf("the continuous backup has no such change after %s, and was read up to %s: --since begins earlier",
-			backup.Stamp(o.Since), backup.Stamp(reached)))
+			archive.Stamp(o.Since), archive.Stamp(reached)))
 	case !rows.json:
 		common.Say("to undo the changes of a row, give its BEFORE to 'kring restore --at'")
 	}
@@ -111,11 +112,11 @@ type changeRows struct {
 	printed       int
 
 	// The next row.
-	first         backup.Change // with the lowest key
+	first         readback.Change // with the lowest key
 	puts, deletes int
 }
 
-func (r *changeRows) add(c backup.Change) error {
+func (r *changeRows) add(c readback.Change) error {
 	if r.eachKey || !c.Moment.Equal(r.first.Moment) {
 		if err := r.flush(); err != nil {
 			return err
@@ -140,7 +141,7 @@ func (r *changeRows) flush() error {
 		return nil
 	}
 	r.puts, r.deletes, r.printed = 0, 0, r.printed+1
-	before, after := backup.Stamp(r.first.Before), backup.Stamp(r.first.Moment)
+	before, after := archive.Stamp(r.first.Before), archive.Stamp(r.first.Moment)
 	if r.json {
 		row := map[string]any{"before": before, "after": after, "puts": puts, "deletes": deletes}
 		output.Bytes(row, "key", r.first.Key)

@@ -7,14 +7,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 )
 
 func TestChangeRows(t *testing.T) {
-	change := func(second int64, key string, deleted bool) backup.Change {
-		return backup.Change{Before: time.Unix(second, 0), Moment: time.Unix(second+1, 0), Key: []byte(key), Deleted: deleted}
+	change := func(second int64, key string, deleted bool) readback.Change {
+		return readback.Change{Before: time.Unix(second, 0), Moment: time.Unix(second+1, 0), Key: []byte(key), Deleted: deleted}
 	}
-	changes := []backup.Change{change(1, "a", false), change(1, "c", true), change(1, "b", true), change(2, "b", false)}
+	changes := []readback.Change{change(1, "a", false), change(1, "c", true), change(1, "b", true), change(2, "b", false)}
 	const (
 		header = "BEFORE                    AFTER                        PUTS  DELETES  KEYS\n"
 		first  = "1970-01-01T00:00:01.000Z  1970-01-01T00:00:02.000Z        "

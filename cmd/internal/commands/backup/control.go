@@ -6,14 +6,14 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
-// backupCluster is a backup.Cluster and a backup.Control. Older gateways do not serve the hashes of tokens, so it then
+// backupCluster is a archive.Cluster and a archive.Control. Older gateways do not serve the hashes of tokens, so it then
 // calls the coordinators.
 type backupCluster struct {
 	*rest.Backups
@@ -27,7 +27,7 @@ func newBackupCluster(f *cli.ClientFlags, c *rest.Client, parallel int) backupCl
 func (c backupCluster) Tokens(ctx context.Context) (*kringv1.AccessList, error) {
 	list, err := c.Backups.Tokens(ctx)
 	if p := (*rest.Problem)(nil); errors.As(err, &p) && p.Status == http.StatusForbidden {
-		return nil, backup.ErrNotAdmin
+		return nil, archive.ErrNotAdmin
 	}
 	if !errors.Is(err, rest.ErrOlderGateway) {
 		return list, err

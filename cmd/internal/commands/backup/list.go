@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -36,18 +37,18 @@ a period is damaged or cannot be read, and 3 if none is complete.`
 func newBackupList() *cobra.Command {
 	return inspectBackups(&cobra.Command{
 		Use: "list TARGET", Aliases: []string{"ls"}, Short: "List backups", Long: backupListHelp, Example: "  kring backup list s3://backups/kring",
-	}, backup.List, false)
+	}, readback.List, false)
 }
 
 func newBackupVerify() *cobra.Command {
 	return inspectBackups(&cobra.Command{
 		Use: "verify TARGET", Short: "Check every byte of the backups", Long: backupVerifyHelp, Example: "  kring backup verify s3://backups/kring",
-	}, backup.Verify, true)
+	}, readback.Verify, true)
 }
 
 // inspectBackups completes a command that prints the backups of a target. If strict is set, it fails unless they are good.
 func inspectBackups(
-	cmd *cobra.Command, inspect func(context.Context, target.Target, backup.Common) ([]backup.Info, error), strict bool,
+	cmd *cobra.Command, inspect func(context.Context, target.Target, archive.Common) ([]archive.Info, error), strict bool,
 ) *cobra.Command {
 	var f targetFlags
 	f.register(cmd)
@@ -65,28 +66,28 @@ func inspectBackups(
 		defer stop()
 		ctx, common, end := f.begin(ctx, cmd.ErrOrStderr())
 		infos, err := inspect(ctx, t, common)
-		var periods []backup.Period
+		var periods []readback.Period
 		if err == nil {
-			periods, err = backup.Periods(ctx, t, common, strict)
+			periods, err = readback.Periods(ctx, t, common, strict)
 		}
 		end()
 		if err == nil {
 			err = printBackups(cmd.OutOrStdout(), f.format, t, infos, periods)
 		}
 		has := func(state string) bool {
-			return slices.ContainsFunc(infos, func(i backup.Info) bool { return i.State == state })
+			return slices.ContainsFunc(infos, func(i archive.Info) bool { return i.State == state })
 		}
 		switch {
 		case err != nil || !strict:
 			return err
-		case has(backup.Damaged):
+		case has(archive.Damaged):
 			return fmt.Errorf("%s has damaged backups. If the newest is one of them, take another: it is full. 'kring backup delete' then "+
 				"removes the damaged ones", t)
-		case has(backup.Unreadable):
+		case has(archive.Unreadable):
 			return fmt.Errorf("%s has backups that cannot be read now, and so are not checked", t)
-		case slices.ContainsFunc(periods, func(p backup.Period) bool { return p.State != backup.Complete }):
+		case slices.ContainsFunc(periods, func(p readback.Period) bool { return p.State != archive.Complete }):
 			return fmt.Errorf("%s has periods that end early: the moments from their end up to the continuous backup's next backup cannot be restored", t)
-		case !has(backup.Complete):
+		case !has(archive.Complete):
 			return exit.With(exit.NotFound, fmt.Errorf("%s has no complete backup", t))
 		}
 		return nil
@@ -94,7 +95,7 @@ func inspectBackups(
 	return cmd
 }
 
-func printBackups(w io.Writer, format string, t target.Target, infos []backup.Info, periods []backup.Period) error {
+func printBackups(w io.Writer, format string, t target.Target, infos []archive.Info, periods []readback.Period) error {
 	if format == output.JSON {
 		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods})
 	}
@@ -106,7 +107,7 @@ func printBackups(w io.Writer, format string, t target.Target, infos []backup.In
 	for _, i := range infos {
 		moment, age, state := "-", "-", cmp.Or(i.Problem, i.State)
 		if !i.Moment.IsZero() {
-			moment, age = backup.Stamp(i.Moment), output.Span(max(time.Since(i.Moment), 0))
+			moment, age = archive.Stamp(i.Moment), output.Span(max(time.Since(i.Moment), 0))
 		}
 		if i.Keys != nil {
 			state += fmt.Sprintf(", %d keys", *i.Keys)
@@ -126,7 +127,7 @@ func printBackups(w io.Writer, format string, t target.Target, infos []backup.In
 	return printPeriods(w, periods)
 }
 
-func printPeriods(w io.Writer, periods []backup.Period) error {
+func printPeriods(w io.Writer, periods []readback.Period) error {
 	var rows [][]string
 	for len(periods) > 0 {
 		p, count, apart := periods[0], 1, time.Duration(0)
@@ -136,7 +137,7 @@ func printPeriods(w io.Writer, periods []backup.Period) error {
 			apart, p.To = max(apart, periods[count].From.Sub(p.To)), periods[count].To
 			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Span(apart))
 		}
-		rows = append(rows, []string{backup.Stamp(p.From), backup.Stamp(p.To), output.Span(p.To.Sub(p.From)), state})
+		rows = append(rows, []string{archive.Stamp(p.From), archive.Stamp(p.To), output.Span(p.To.Sub(p.From)), state})
 		periods = periods[count:]
 	}
 	if _, err := fmt.Fprintln(w); err != nil {
@@ -145,9 +146,9 @@ func printPeriods(w io.Writer, periods []backup.Period) error {
 	return output.Rows(w, []string{"ANY SECOND FROM", "TO", "LENGTH", "STATE"}, rows)
 }
 
-func isSingleMoment(p backup.Period) bool { return p.State == backup.Complete && p.From.Equal(p.To) }
+func isSingleMoment(p readback.Period) bool { return p.State == archive.Complete && p.From.Equal(p.To) }
 
-func describeContents(i *backup.Info) (text string) {
+func describeContents(i *archive.Info) (text string) {
 	if i.Encrypted {
 		text += ", encrypted"
 	}
@@ -155,7 +156,7 @@ func describeContents(i *backup.Info) (text string) {
 		text += ", with tokens"
 	}
 	if !i.Source.IsZero() {
-		text += ", of a standby with its source's keys of " + backup.Stamp(i.Source)
+		text += ", of a standby with its source's keys of " + archive.Stamp(i.Source)
 	}
 	return text
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -85,10 +86,10 @@ func newBackupPrune() *cobra.Command {
 			if err := checkRetention(cmd.ErrOrStderr(), keep, 0); err != nil {
 				return err
 			}
-			return f.run(cmd, args, func(ctx context.Context, c backup.Cluster, t target.Target, o backup.Common) (*backup.Pruned, error) {
+			return f.run(cmd, args, func(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common) (*backup.Pruned, error) {
 				pruned, err := backup.Prune(ctx, c, t, o, keep, f.dryRun)
 				if err == nil && pruned.Kept == 0 {
-					err = fmt.Errorf("%s has %w", t, backup.ErrNoBackup)
+					err = fmt.Errorf("%s has %w", t, archive.ErrNoBackup)
 				}
 				return pruned, err
 			})
@@ -107,11 +108,11 @@ func newBackupDelete() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			text := args[len(args)-1]
 			moment, ok := parseDate(text, zonedLayouts)
-			if !ok && text != backup.Unfinished {
+			if !ok && text != archive.Unfinished {
 				return exit.Usagef("%q is no MOMENT: give one from 'kring backup list', after the TARGET", text)
 			}
-			return f.run(cmd, args[:len(args)-1], func(ctx context.Context, c backup.Cluster, t target.Target, o backup.Common) (*backup.Pruned, error) {
-				if text == backup.Unfinished {
+			return f.run(cmd, args[:len(args)-1], func(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common) (*backup.Pruned, error) {
+				if text == archive.Unfinished {
 					return backup.DeleteUnfinished(ctx, t, o, f.dryRun)
 				}
 				return backup.Delete(ctx, c, t, o, moment, f.dryRun)
@@ -123,7 +124,7 @@ func newBackupDelete() *cobra.Command {
 }
 
 func (f *pruneFlags) run(
-	cmd *cobra.Command, args []string, prune func(context.Context, backup.Cluster, target.Target, backup.Common) (*backup.Pruned, error),
+	cmd *cobra.Command, args []string, prune func(context.Context, archive.Cluster, target.Target, archive.Common) (*backup.Pruned, error),
 ) error {
 	t, err := f.target.openExisting(args, f.client.Timeout)
 	if err != nil {
@@ -137,7 +138,7 @@ func (f *pruneFlags) run(
 			pruned, err = prune(ctx, cluster, t, common)
 		}
 		end()
-		if errors.Is(err, backup.ErrNoBackup) {
+		if errors.Is(err, archive.ErrNoBackup) {
 			return exit.With(exit.NotFound, err)
 		}
 		if err != nil && len(pruned.Deleted) == 0 {
@@ -148,7 +149,7 @@ func (f *pruneFlags) run(
 }
 
 // cluster returns the cluster that knows of unfinished restores; nil if there is none.
-func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o backup.Common) (backup.Cluster, error) {
+func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o archive.Common) (archive.Cluster, error) {
 	if f.noCluster {
 		return nil, nil
 	}
@@ -172,7 +173,7 @@ func describePruned(p *backup.Pruned) string {
 	}
 	var text strings.Builder
 	for _, moment := range p.Deleted {
-		fmt.Fprintf(&text, "%s the backup of %s\n", deleted, backup.Stamp(moment))
+		fmt.Fprintf(&text, "%s the backup of %s\n", deleted, archive.Stamp(moment))
 	}
 	fmt.Fprintf(&text, "%s %s in %s; backups that stay: %d", freed, output.Size(uint64(p.FreedBytes)), p.Target, p.Kept)
 	return text.String()

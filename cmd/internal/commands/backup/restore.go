@@ -11,7 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -54,7 +55,7 @@ const keysRestoreExamples = `  kring restore s3://backups/kring --tokens --setti
 type keysRestoreFlags struct {
 	client                   cli.ClientFlags
 	target                   targetFlags
-	options                  backup.RestoreOptions
+	options                  readback.RestoreOptions
 	at, prefix, toPrefix     string
 	abandon, follow, promote bool
 }
@@ -78,7 +79,7 @@ func newKeysRestore() *cobra.Command {
 	flags.BoolVar(&o.Overwrite, "overwrite", false, "like --merge, but the backup's values replace the present ones")
 	flags.BoolVar(&o.ExtendTTL, "extend-ttl", false, "add the age of the backup to every expiry")
 	flags.BoolVar(&o.DryRun, "dry-run", false, "only count what would change")
-	flags.StringVar(&o.Versions, "versions", backup.VersionsAuto, "for a backup of another cluster: raise, keep, or auto (raise if empty)")
+	flags.StringVar(&o.Versions, "versions", readback.VersionsAuto, "for a backup of another cluster: raise, keep, or auto (raise if empty)")
 	flags.BoolVar(&o.Tokens, "tokens", false, "also restore the tokens whose names this cluster does not use")
 	flags.BoolVar(&o.Settings, "settings", false, "also restore the limits of 'kring rebalance', and compare the other settings")
 	flags.BoolVar(&o.NoKeys, "no-keys", false, "restore only --tokens and --settings")
@@ -111,14 +112,14 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 		cluster := newBackupCluster(&f.client, c, f.target.parallel)
 		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
 		o.Common, o.Control = common, cluster
-		result, err := backup.Restore(ctx, cluster, t, o)
+		result, err := readback.Restore(ctx, cluster, t, o)
 		if err == nil && len(result.Tokens) > 0 && !o.DryRun {
 			if err := cluster.AwaitTokens(ctx); err != nil {
 				common.Say(fmt.Sprintf("the tokens are restored, but may not work everywhere: %v", err))
 			}
 		}
 		end()
-		if errors.Is(err, backup.ErrFuture) {
+		if errors.Is(err, archive.ErrFuture) {
 			return exit.Usagef("%w\nA time without a zone is UTC. For local time, add the zone, as in %s", err, time.Now().Format(time.RFC3339))
 		}
 		if err != nil {
@@ -129,14 +130,14 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 }
 
 // check returns the options that the flags give. All its errors are usage errors.
-func (f *keysRestoreFlags) check(cmd *cobra.Command) (o backup.RestoreOptions, err error) {
+func (f *keysRestoreFlags) check(cmd *cobra.Command) (o readback.RestoreOptions, err error) {
 	o, given := f.options, cmd.Flags().Changed
 	o.Prefix, o.ToPrefix, o.Merge, o.Timeout = []byte(f.prefix), []byte(f.prefix), o.Merge || o.Overwrite, f.client.Timeout
 	if given("to-prefix") {
 		o.ToPrefix = []byte(f.toPrefix)
 	}
 	switch {
-	case !slices.Contains([]string{backup.VersionsAuto, backup.VersionsRaise, backup.VersionsKeep}, o.Versions):
+	case !slices.Contains([]string{readback.VersionsAuto, readback.VersionsRaise, readback.VersionsKeep}, o.Versions):
 		return o, exit.Usagef("--versions %q: give auto, raise or keep", o.Versions)
 	case f.abandon && o.DryRun:
 		return o, exit.Usagef("--abandon has no dry run: 'kring status' lists the unfinished restores")
@@ -161,7 +162,7 @@ func (f *keysRestoreFlags) check(cmd *cobra.Command) (o backup.RestoreOptions, e
 }
 
 func (f *keysRestoreFlags) forget(ctx context.Context, w io.Writer, c *rest.Client, prefix []byte) error {
-	notes, err := backup.Abandon(ctx, c.Backups(f.client.Timeout, 1), prefix)
+	notes, err := readback.Abandon(ctx, c.Backups(f.client.Timeout, 1), prefix)
 	if err != nil {
 		return err
 	}
@@ -175,13 +176,13 @@ func (f *keysRestoreFlags) forget(ctx context.Context, w io.Writer, c *rest.Clie
 	return f.target.print(w, map[string]any{"abandoned": prefixes}, fmt.Sprintf("abandoned the restores to the prefixes %q; their keys stay", prefixes))
 }
 
-func describeRestored(r *backup.Restored, o *backup.RestoreOptions) string {
-	text := "restored the backup of " + backup.Stamp(r.Moment)
+func describeRestored(r *readback.Restored, o *readback.RestoreOptions) string {
+	text := "restored the backup of " + archive.Stamp(r.Moment)
 	if r.DryRun {
-		text = "would restore the backup of " + backup.Stamp(r.Moment)
+		text = "would restore the backup of " + archive.Stamp(r.Moment)
 	}
 	if r.Gap != nil {
-		text += "\nnot restored: the writes from then until " + backup.Stamp(r.Gap.To)
+		text += "\nnot restored: the writes from then until " + archive.Stamp(r.Gap.To)
 	}
 	if !o.NoKeys {
 		text += describeRestoredKeys(r, o)
@@ -201,7 +202,7 @@ func describeRestored(r *backup.Restored, o *backup.RestoreOptions) string {
 	return text
 }
 
-func describeRestoredKeys(r *backup.Restored, o *backup.RestoreOptions) string {
+func describeRestoredKeys(r *readback.Restored, o *readback.RestoreOptions) string {
 	text := fmt.Sprintf("\nkeys written: %d", r.Written)
 	if r.DryRun {
 		text = fmt.Sprintf("\nkeys to write: %d", r.Written)

@@ -9,7 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 )
@@ -63,20 +64,20 @@ func FuzzParseMoment(f *testing.F) {
 }
 
 func TestListFoldsSingleMoments(t *testing.T) {
-	var periods []backup.Period
+	var periods []readback.Period
 	for _, p := range [][2]int64{{0, 9}, {15, 15}, {20, 20}, {28, 28}, {35, 40}} {
-		periods = append(periods, backup.Period{From: time.Unix(p[0], 0), To: time.Unix(p[1], 0), State: backup.Complete})
+		periods = append(periods, readback.Period{From: time.Unix(p[0], 0), To: time.Unix(p[1], 0), State: archive.Complete})
 	}
 	var text strings.Builder
 	require.NoError(t, printPeriods(&text, periods))
 	require.Contains(t, text.String(), "gaps: only 3 moments, up to 8s apart")
-	require.Equal(t, 2, strings.Count(text.String(), backup.Complete))
+	require.Equal(t, 2, strings.Count(text.String(), archive.Complete))
 }
 
 // TestPrintedTimesCanBePasted uses the layouts of kring events, operations, top and ls, in a zone east of Greenwich.
 func TestPrintedTimesCanBePasted(t *testing.T) {
 	want := time.Date(2025, 12, 31, 23, 30, 5, 0, time.FixedZone("", 9*3600))
-	texts := []string{output.LocalStamp(want), backup.Stamp(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC"}
+	texts := []string{output.LocalStamp(want), archive.Stamp(want), want.UTC().Format("20060102T150405.000Z"), want.UTC().Format(time.DateTime) + " UTC"}
 	for _, layout := range []string{"Jan 02 15:04:05.000", "Jan 2 15:04:05", "15:04:05", "2006-01-02 15:04:05Z07:00", time.RFC3339} {
 		texts = append(texts, want.Format(layout))
 	}
@@ -105,9 +106,9 @@ func TestBackupUsage(t *testing.T) {
 
 // TestRestoreNamesItsRange: the settings file or KRING_PREFIX may set --prefix without the operator's knowledge.
 func TestRestoreNamesItsRange(t *testing.T) {
-	result := &backup.Restored{Expired: 1}
-	require.Contains(t, describeRestored(result, &backup.RestoreOptions{}), "--extend-ttl")
-	text := describeRestored(result, &backup.RestoreOptions{Prefix: []byte("a/"), ToPrefix: []byte("b/"), ExtendTTL: true})
+	result := &readback.Restored{Expired: 1}
+	require.Contains(t, describeRestored(result, &readback.RestoreOptions{}), "--extend-ttl")
+	text := describeRestored(result, &readback.RestoreOptions{Prefix: []byte("a/"), ToPrefix: []byte("b/"), ExtendTTL: true})
 	require.Contains(t, text, `only keys with the prefix "a/"`)
 	require.Contains(t, text, `new prefix: "b/"`)
 	require.NotContains(t, text, "--extend-ttl")

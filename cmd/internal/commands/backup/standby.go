@@ -11,7 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
@@ -57,7 +58,7 @@ func (f *keysRestoreFlags) runStandby(cmd *cobra.Command, args []string) error {
 		defer end()
 		o.Common = common
 		if !f.abandon {
-			source, o.Target = backup.NewTail(t, common), t.String()
+			source, o.Target = readback.NewTail(t, common), t.String()
 		}
 		cluster := newBackupCluster(&f.client, c, f.target.parallel+1)
 		limitMemory()
@@ -85,7 +86,7 @@ func limitMemory() {
 	}
 }
 
-func awaitTokens(ctx context.Context, cluster backupCluster, o backup.Common, r *standby.Promoted) {
+func awaitTokens(ctx context.Context, cluster backupCluster, o archive.Common, r *standby.Promoted) {
 	if len(r.Tokens) == 0 {
 		return
 	}
@@ -97,7 +98,7 @@ func awaitTokens(ctx context.Context, cluster backupCluster, o backup.Common, r 
 }
 
 func describePromoted(r *standby.Promoted) string {
-	text := "promoted: this cluster takes writes, and began with the source's keys of " + backup.Stamp(r.Moment)
+	text := "promoted: this cluster takes writes, and began with the source's keys of " + archive.Stamp(r.Moment)
 	switch {
 	case !r.Exact:
 		text = "promoted: this cluster takes writes\nwarning: its keys are not those of one moment, so transactions and collections may be incomplete"

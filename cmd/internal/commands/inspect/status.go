@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/output"
@@ -280,7 +280,7 @@ func backupRows(b *api.Backups, now time.Time) (rows [][]string) {
 	}
 	for _, r := range b.Restores {
 		rows = append(rows, []string{"restore", fmt.Sprintf("not finished: %.0f%% of %s, reported %s ago", 100*r.Progress,
-			backup.Stamp(r.Moment), output.Span(max(now.Sub(r.Reported), 0)))})
+			archive.Stamp(r.Moment), output.Span(max(now.Sub(r.Reported), 0)))})
 	}
 	return rows
 }

@@ -1,0 +1,196 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+	"sort"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+// States of a backup.
+const (
+	Complete   = "complete"
+	Unfinished = "unfinished" // running, or interrupted
+	Damaged    = "damaged"
+	Unreadable = "unreadable" // the target does not deliver a file now, or this release does not know its format
+)
+
+const (
+	NearManifests = 16          // that are read around a time, if not all are needed
+	ClockSlack    = time.Minute // by which clocks may differ before a date counts as wrong
+	maxTimeouts   = 8           // of files, after which the target as a whole counts as failed
+)
+
+// Info describes a backup.
+type Info struct {
+	Moment    time.Time `json:"moment,omitzero"`
+	State     string    `json:"state"`
+	Kind      string    `json:"kind,omitempty"` // full or incremental
+	Cluster   string    `json:"cluster,omitempty"`
+	NewBytes  int64     `json:"new_bytes"`              // that it has added to the target
+	Bytes     int64     `json:"bytes"`                  // of all files that it needs
+	Keys      *int64    `json:"keys,omitempty"`         // counted by Verify, for the newest complete backup
+	Source    time.Time `json:"source_moment,omitzero"` // the cluster was a standby, and had its source's keys of this moment
+	Problem   string    `json:"problem,omitempty"`      // why it is damaged or unreadable
+	Encrypted bool      `json:"encrypted,omitempty"`
+	Tokens    bool      `json:"tokens,omitempty"`   // it has the cluster's tokens
+	Misdated  bool      `json:"misdated,omitempty"` // its moment is in the future, or after that of a later backup
+
+	Manifest *Manifest `json:"-"` // nil: not readable
+	Err      error     `json:"-"` // of Problem
+}
+
+func (m *Manifest) Info() Info {
+	i := Info{
+		Moment: m.Moment, State: Complete, Kind: "full", Cluster: m.Cluster, NewBytes: m.NewBytes, Bytes: m.Bytes(),
+		Encrypted: m.Encrypted(), Tokens: m.HasTokens, Manifest: m,
+	}
+	i.Source = StateOf(time.Time{}, m.Source)
+	if m.Increments > 0 {
+		i.Kind = "incremental"
+	}
+	if m.Moment.IsZero() {
+		i.State = Unfinished
+	}
+	return i
+}
+
+// Judge notes the first problem of a backup. Damage replaces a problem that may pass.
+func (i *Info) Judge(err error) {
+	switch {
+	case err == nil, i.State == Damaged:
+	case errors.Is(err, ErrDamaged):
+		i.State, i.Problem, i.Err = Damaged, err.Error(), err
+	case i.State != Unreadable:
+		i.State, i.Problem, i.Err = Unreadable, err.Error(), err
+	}
+}
+
+func (i *Info) order() time.Time {
+	if i.Manifest == nil {
+		return i.Moment
+	}
+	return i.Manifest.Rank()
+}
+
+// Patience decides when errors of single files mean that the work must stop. It is safe for concurrent use.
+type Patience struct{ timeouts atomic.Int64 }
+
+func (p *Patience) Fatal(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if errors.Is(err, target.ErrTimeout) && p.timeouts.Add(1) >= maxTimeouts {
+		return err
+	}
+	return nil
+}
+
+// Catalog is what a target has at one time.
+type Catalog struct {
+	Target   target.Target
+	Sizes    map[string]int64
+	Backups  []*Info  // whose manifests were requested, in the order in which they were taken
+	Barriers []string // see barrier.go; they are not in sizes
+}
+
+// ReadCatalog lists a target and reads its manifests. If near is not zero and the target has no continuous backup, it reads only those
+// around that time. A continuous backup may have begun at any backup, however many were taken beside it since.
+func ReadCatalog(ctx context.Context, t target.Target, o Common, near time.Time) (*Catalog, error) {
+	sizes, err := t.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(Folders(sizes)) > 0 {
+		near = time.Time{}
+	}
+	return ReadManifests(ctx, t, o, sizes, near)
+}
+
+// ReadManifests reads the manifests of a listing. If near is not zero, it reads only the newest ones, and the newest up to
+// that time. Those include the backup that was taken last, also if a clock was wrong. Such a catalog may lack chains.
+func ReadManifests(ctx context.Context, t target.Target, o Common, sizes map[string]int64, near time.Time) (*Catalog, error) {
+	c := &Catalog{Target: t, Sizes: sizes}
+	c.setAsideBarriers(ctx)
+	wanted := Moments(sizes)
+	if !near.IsZero() {
+		end := sort.Search(len(wanted), func(i int) bool { return wanted[i].After(near) })
+		wanted = slices.Concat(wanted[max(end-NearManifests, 0):end], wanted[max(len(wanted)-NearManifests, end):])
+	}
+	c.Backups = make([]*Info, len(wanted))
+	var p Patience
+	err := Each(ctx, o.Parallel, len(wanted), func(ctx context.Context, i int) error {
+		info := c.Read(ctx, wanted[i])
+		if !errors.Is(info.Err, fs.ErrNotExist) { // deleted meanwhile
+			c.Backups[i] = info
+		}
+		return p.Fatal(ctx, info.Err)
+	})
+	if err != nil {
+		return nil, err
+	}
+	c.Backups = slices.DeleteFunc(c.Backups, func(i *Info) bool { return i == nil })
+	slices.SortFunc(c.Backups, func(a, b *Info) int { return cmp.Or(a.order().Compare(b.order()), a.Moment.Compare(b.Moment)) })
+	limit := time.Now()
+	for _, info := range slices.Backward(c.Backups) {
+		info.Misdated = info.Moment.After(limit.Add(ClockSlack))
+		if !info.Misdated {
+			limit = info.Moment
+		}
+	}
+	return c, nil
+}
+
+func (c *Catalog) Read(ctx context.Context, moment time.Time) *Info {
+	info := Info{Moment: moment}
+	m, err := ReadManifest(ctx, c.Target, ManifestName(moment))
+	if err == nil {
+		info, err = m.Info(), m.CheckListing(c.Sizes)
+	}
+	info.Judge(err)
+	return &info
+}
+
+func (c *Catalog) Uses(name string) bool {
+	return Listed(c.Sizes, name) || slices.Contains(c.Barriers, name)
+}
+
+// Last returns the backup that was taken last, in any state; nil: there is none.
+func (c *Catalog) Last() *Info {
+	if len(c.Backups) == 0 {
+		return nil
+	}
+	return c.Backups[len(c.Backups)-1]
+}
+
+// LastOrder returns the highest order; zero: there is no backup.
+func (c *Catalog) LastOrder() time.Time {
+	if last := c.Last(); last != nil {
+		return last.order()
+	}
+	return time.Time{}
+}
+
+// Checkpoint returns the backup that is running or was interrupted; nil: there is none.
+func (c *Catalog) Checkpoint(ctx context.Context) (*Manifest, error) {
+	s := Checkpoints.Newest(c.Sizes)
+	m, err := ReadManifest(ctx, c.Target, s.File())
+	switch {
+	case errors.Is(err, fs.ErrNotExist), !s.Exists && errors.Is(err, target.ErrRefused):
+		return nil, nil
+	case err != nil:
+		return nil, err
+	case !m.After.Equal(c.LastOrder()):
+		return nil, nil
+	}
+	return m, nil
+}
+
+// ErrNoBackup means that a target does not have the requested backup.
+var ErrNoBackup = errors.New("no backup")

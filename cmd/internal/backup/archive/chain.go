@@ -1,0 +1,232 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"time"
+)
+
+// This file decides which moments a target has. Every command that lists, reads, keeps or claims moments asks chains and spans.
+
+// MaxPause is the longest time between two moments that is no gap. A continuous backup takes a cut every second, and may repeat one.
+const MaxPause = 3 * time.Second
+
+// Chain is a backup of a continuous backup, with the segments that continue it.
+type Chain struct {
+	Base *Info
+	Path []Stretch
+	next *Info // the backup at which the path ends; nil: the continuous backup ends here, or continues
+	Live bool  // pruning has not deleted its segments
+}
+
+// Stretch is a folder, and how many of its segments count; -1: all.
+type Stretch struct {
+	Folder string
+	Count  int
+}
+
+// Successors returns the folder that continues each folder. If two folders continue the same one, a process has taken over from
+// another. Both have exact moments. The one that has branched off first is of the newer process.
+func (c *Catalog) Successors() map[string]Folder {
+	follows := make(map[string]Folder)
+	for _, f := range Folders(c.Sizes) {
+		if other, ok := follows[f.Parent]; !ok || f.After <= other.After {
+			follows[f.Parent] = f
+		}
+	}
+	return follows
+}
+
+// Chains returns the chains in the order in which their backups were taken.
+func (c *Catalog) Chains() (all []Chain) {
+	follows, begins, live := c.Successors(), make(map[string]*Info), LiveFolders(c.Sizes)
+	for _, info := range c.Backups {
+		if info.Manifest != nil && info.Manifest.Folder != "" {
+			begins[info.Manifest.Folder], all = info, append(all, Chain{Base: info, Live: live[info.Manifest.Folder]})
+		}
+	}
+	for i := range all {
+		ch := &all[i]
+		for id := ch.Base.Manifest.Folder; ch.next == nil && len(ch.Path) <= len(follows); { // wrong markers may form a circle
+			f, ok := follows[id]
+			if !ok {
+				ch.Path = append(ch.Path, Stretch{id, -1})
+				break
+			}
+			ch.Path, ch.next, id = append(ch.Path, Stretch{id, f.After}), begins[f.ID], f.ID
+		}
+	}
+	return all
+}
+
+// LastChain returns the chain that a continuous backup would continue. It returns false if the target has none, or has passed to
+// another cluster since.
+func (c *Catalog) LastChain() (Chain, bool) {
+	all := c.Chains()
+	if len(all) == 0 {
+		return Chain{}, false
+	}
+	last := all[len(all)-1]
+	return last, !slices.ContainsFunc(c.Backups[slices.Index(c.Backups, last.Base):], func(i *Info) bool {
+		return i.Manifest != nil && i.Cluster != last.Base.Cluster
+	})
+}
+
+// endsBy reports whether the markers alone show that the chain has no moment after t.
+func (ch Chain) endsBy(t time.Time) bool { return ch.next != nil && !ch.next.Moment.After(t) }
+
+// Segments returns the names of a chain's segments, in order. In the place of one that is missing or known to be damaged, it
+// returns ErrDamaged and continues. It ends after any other error.
+func (c *Catalog) Segments(ctx context.Context, ch Chain) iter.Seq2[SegmentName, error] {
+	return func(yield func(SegmentName, error) bool) {
+		if !ch.Live {
+			return
+		}
+		for _, s := range ch.Path {
+			if !c.YieldSegments(ctx, s, 0, yield) {
+				return
+			}
+		}
+	}
+}
+
+// YieldSegments is segments for one stretch, without its first ones. It returns false if the caller must end.
+func (c *Catalog) YieldSegments(ctx context.Context, s Stretch, skip int, yield func(SegmentName, error) bool) bool {
+	names, err := c.listFolderAfter(ctx, s, skip)
+	if err != nil {
+		yield(SegmentName{}, err)
+		return false
+	}
+	next := skip + 1
+	missing := func() error { return Damagef(FolderPath(s.Folder), "segment %d is missing", next) }
+	for _, n := range names {
+		if n.Number != next && !yield(SegmentName{}, missing()) {
+			return false
+		}
+		if Listed(c.Sizes, n.DamageMarker()) && !yield(SegmentName{}, Damagef(n.String(), "an earlier check has marked it")) {
+			return false
+		}
+		if !yield(n, nil) {
+			return false
+		}
+		next = n.Number + 1
+	}
+	return next > s.Count || yield(SegmentName{}, missing())
+}
+
+// span is a time in which the keys had the state of one cut, as far as the continuous backup has seen.
+type span struct {
+	From, To time.Time
+	last     SegmentName // completes the cut; zero: it is that of the backup
+	Problem  error       // an interruption: the span cannot be restored
+}
+
+// Spans returns the spans of a chain, in order. The first one begins at the backup. It ends after an error.
+func (c *Catalog) Spans(ctx context.Context, ch Chain) iter.Seq2[span, error] {
+	return func(yield func(span, error) bool) {
+		s := span{From: ch.Base.Moment, To: ch.Base.Moment}
+		for n, err := range c.Segments(ctx, ch) {
+			next := span{From: TimeOf(n.Moment), last: n, Problem: s.Problem}
+			switch {
+			case err != nil && !errors.Is(err, ErrDamaged):
+				yield(span{}, err)
+				return
+			case err != nil && s.Problem != nil:
+				continue
+			case err != nil:
+				next = span{From: s.To.Add(time.Millisecond), Problem: Interrupted(err, s.To)}
+			default:
+				s.To = Latest(s.To, TimeOf(n.After))
+			}
+			if n.Partial {
+				continue
+			}
+			if !yield(s, nil) {
+				return
+			}
+			s, s.To = next, next.From
+		}
+		yield(s, nil)
+	}
+}
+
+// Reaches reports whether a chain has a moment at or after t, and no later backup stands for it. A date in the future does not count.
+func (c *Catalog) Reaches(ctx context.Context, ch Chain, t time.Time) (bool, error) {
+	if ch.endsBy(t) {
+		return false, nil
+	}
+	for s, err := range c.Spans(ctx, ch) {
+		if err != nil || !s.To.Before(t) {
+			return err == nil && time.Until(s.From) <= ClockSlack, err
+		}
+	}
+	return false, nil
+}
+
+// End returns where the continuous backup of the target's cluster ends. Every segment and every start of a continuous backup changes
+// that. It returns the zero value if there is no such continuous backup.
+func (c *Catalog) End(ctx context.Context) (Stretch, error) {
+	ch, ok := c.LastChain()
+	if !ok {
+		return Stretch{}, nil
+	}
+	last := ch.Path[len(ch.Path)-1]
+	names, err := c.listFolder(ctx, last)
+	last.Count = 0
+	if len(names) > 0 {
+		last.Count = names[len(names)-1].Number
+	}
+	return last, err
+}
+
+// Interruption is the reason why a continuous backup cannot be read beyond a moment.
+type Interruption struct {
+	Cause    error
+	LastGood time.Time
+}
+
+func (e *Interruption) Unwrap() error { return e.Cause }
+
+func (e *Interruption) Error() string {
+	return fmt.Sprintf("%v\nThe last good moment before it is %s: --at selects it", e.Cause, Stamp(e.LastGood))
+}
+
+// Interrupted adds the last good moment to damage. It returns other errors as they are.
+func Interrupted(err error, lastGood time.Time) error {
+	if errors.Is(err, ErrDamaged) {
+		return &Interruption{err, lastGood}
+	}
+	return err
+}
+
+// PositionsAfter returns the positions after a segment of a chain. If the chain does not have that one, it returns those after all.
+// It also returns the last segment that it has read; zero: the chain has none.
+func (c *Catalog) PositionsAfter(ctx context.Context, ch Chain, wanted SegmentName) (_ []Position, last SegmentName, _ error) {
+	var recent []SegmentName // together, they have the position of every partition that has changed
+	for n, err := range c.Segments(ctx, ch) {
+		if err != nil {
+			return nil, last, err
+		}
+		if n.HasAllPositions() {
+			recent = nil
+		}
+		recent, last = append(recent, n), n
+		if n == wanted {
+			break
+		}
+	}
+	positions := slices.Clone(ch.Base.Manifest.Partitions)
+	for _, n := range recent {
+		s, err := ReadSegment(ctx, c.Target, n, len(positions))
+		if err != nil {
+			return nil, last, err
+		}
+		for id, p := range s.Positions {
+			positions[id] = p
+		}
+	}
+	return positions, last, nil
+}

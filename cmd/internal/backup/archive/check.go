@@ -1,0 +1,57 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"sync/atomic"
+)
+
+func (i *Info) Files() []File {
+	if i.Manifest == nil {
+		return nil
+	}
+	return i.Manifest.Files
+}
+
+// ReadFiles checks the checksums of data files, and marks those that are damaged. It returns the problem of each file
+// that has one.
+func (c *Catalog) ReadFiles(ctx context.Context, o Common, files []File) (map[File]error, error) {
+	found := make([]error, len(files))
+	var p Patience
+	var done atomic.Int64
+	err := Each(ctx, o.Parallel, len(files), func(ctx context.Context, i int) error {
+		f := files[i]
+		err := SecondLook(func() error {
+			b, err := c.Target.Get(ctx, f.Name, 0, f.Bytes)
+			if err == nil && Checksum(b) != f.SHA256 {
+				return Damagef(f.Name, "its checksum is wrong")
+			}
+			return err
+		})
+		if errors.Is(err, fs.ErrNotExist) {
+			err = Damagef(f.Name, "it is missing")
+		} else if knownDamage(c.Sizes, f.Name) == nil {
+			MarkDamage(ctx, c.Target, o, err)
+		}
+		found[i] = err
+		o.Progress("reading files", done.Add(1), int64(len(files)))
+		return p.Fatal(ctx, err)
+	})
+	problems := make(map[File]error)
+	for i, problem := range found {
+		if problem != nil {
+			problems[files[i]] = problem
+		}
+	}
+	return problems, err
+}
+
+// Judge gives each backup the problems of its files.
+func (c *Catalog) Judge(problems map[File]error) {
+	for _, info := range c.Backups {
+		for _, f := range info.Files() {
+			info.Judge(problems[f])
+		}
+	}
+}

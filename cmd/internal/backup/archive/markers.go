@@ -1,0 +1,116 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/ring"
+)
+
+// Markers are empty files. Their names say everything, so a listing is enough to see them, whichever user wrote them.
+//
+//	damaged-FILE                        a check has found FILE damaged
+//	damaged-segment-FOLDER-NUMBER       the same for a segment
+//	identity-RANDOM                     tells the coordinators which target a continuous backup writes to
+//	restoring-MOMENT-SINCE-WHERE-RANGE  a restore needs the backup of MOMENT
+//	successor-MOMENT-WHERE              a cluster was restored from this target, whose last backup was that of MOMENT
+//	successor-MOMENT-WHERE-FOLDER-COUNT the same, and its continuous backup ended after COUNT segments of FOLDER
+//	stream-FOLDER-PARENT-COUNT          the segments in FOLDER continue the first COUNT of PARENT
+//
+// Times are Unix milliseconds. WHERE is a hash of a cluster's ID, and RANGE one of a prefix.
+const (
+	DamagedPrefix        = "damaged-"
+	DamagedSegmentPrefix = DamagedPrefix + "segment-"
+	IdentityPrefix       = "identity-"
+	IdentityLetters      = 16
+	pinLayout            = "restoring-%d-%d-%8s-%8s"
+	SuccessorPrefix      = "successor-"
+	// pinLasts is how long a pin counts after the last start of its restore. Nothing else ends the pin of a lost cluster.
+	pinLasts = 7 * 24 * time.Hour
+)
+
+func Listed(sizes map[string]int64, name string) bool {
+	_, ok := sizes[name]
+	return ok
+}
+
+func ShortHash(text string) string { return Checksum([]byte(text))[:8] }
+
+func knownDamage(sizes map[string]int64, name string) error {
+	if Listed(sizes, DamagedPrefix+name) {
+		return Damagef(name, "an earlier check has marked it")
+	}
+	return nil
+}
+
+// SecondLook repeats a check that has found damage. A file counts as damaged only if two reads agree on that, because the
+// first may have been changed on its way.
+func SecondLook(check func() error) error {
+	if err := check(); !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	return check()
+}
+
+// MarkDamage keeps later backups from building on the file that err names. It does nothing if err is no damage, or
+// is about a segment or a temporary file.
+func MarkDamage(ctx context.Context, t target.Target, o Common, err error) {
+	var d *damage
+	if !errors.As(err, &d) || strings.Contains(d.file, "/") {
+		return
+	}
+	if err := t.Put(ctx, DamagedPrefix+d.file, nil); err != nil {
+		o.Say(fmt.Sprintf("the next backup needs --full, because it cannot learn that %s is damaged: %v", d.file, err))
+	}
+}
+
+// Pin keeps a backup from being pruned while a restore needs it. Unlike a note, it also works for another cluster.
+type Pin struct {
+	Moment, Since int64
+	Cluster, Keys string
+}
+
+func (p Pin) Name() string { return fmt.Sprintf(pinLayout, p.Moment, p.Since, p.Cluster, p.Keys) }
+
+func (p Pin) Expired() bool { return time.Since(time.UnixMilli(p.Since)).Abs() > pinLasts }
+
+func Pins(sizes map[string]int64) (all []Pin) {
+	for name := range sizes {
+		var p Pin
+		if _, err := fmt.Sscanf(name, pinLayout, &p.Moment, &p.Since, &p.Cluster, &p.Keys); err == nil && p.Name() == name {
+			all = append(all, p)
+		}
+	}
+	return all
+}
+
+// PutOnce is Put for a file that an earlier attempt may have written. A target may refuse to overwrite it.
+func PutOnce(ctx context.Context, t target.Target, name string, data []byte) error {
+	err := t.Put(ctx, name, data)
+	if !errors.Is(err, target.ErrRefused) {
+		return err
+	}
+	if stored, failure := t.Get(ctx, name, 0, int64(len(data))+1); failure == nil && slices.Equal(stored, data) {
+		return nil
+	}
+	return err
+}
+
+// TargetName returns a location as the coordinators note it: printable, and shortened at its beginning.
+func TargetName(location string) string {
+	name := strings.Map(func(r rune) rune {
+		if r < ' ' || r == 0x7f {
+			return '?'
+		}
+		return r
+	}, location)
+	if len(name) > ring.MaxTargetNameBytes {
+		name = "..." + name[len(name)-ring.MaxTargetNameBytes+3:]
+	}
+	return strings.ToValidUTF8(name, "")
+}

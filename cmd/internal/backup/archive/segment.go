@@ -1,0 +1,204 @@
+package archive
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// The file of a segment is segmentMagic, the SHA-256 of the rest, the length of the header as a varint, the header and the
+// body. The header is compressed JSON. The body is a LogPages of backup.proto, stored like a page.
+const (
+	segmentMagic  = "kring segment 1\n"
+	segmentLayout = "%06d-%d-%d"
+	partialSuffix = ".part"
+	// Every so many segments, beginning with the first of a folder, the header has the positions of all partitions. A continuous backup
+	// that resumes reads at most this many.
+	AllPositionsEvery = 64
+)
+
+// SegmentName is what the name of a segment says. Times are Unix milliseconds.
+type SegmentName struct {
+	Folder  string
+	Number  int   // from 1 on in each folder
+	After   int64 // the state of the last cut before this segment has lasted at least until then
+	Moment  int64 // of its cut
+	Partial bool  // it does not reach its cut; later segments do, or reach a later one
+}
+
+func (n SegmentName) file() string {
+	name := fmt.Sprintf(segmentLayout, n.Number, n.After, n.Moment)
+	if n.Partial {
+		name += partialSuffix
+	}
+	return name
+}
+
+func (n SegmentName) String() string { return FolderPath(n.Folder) + "/" + n.file() }
+
+func (n SegmentName) DamageMarker() string {
+	return fmt.Sprintf("%s%s-%d", DamagedSegmentPrefix, n.Folder, n.Number)
+}
+
+func (n SegmentName) HasAllPositions() bool { return n.Number%AllPositionsEvery == 1 }
+
+func ParseSegmentName(folder, file string) (SegmentName, bool) {
+	n := SegmentName{Folder: folder, Partial: strings.HasSuffix(file, partialSuffix)}
+	_, err := fmt.Sscanf(file, "%d-%d-%d", &n.Number, &n.After, &n.Moment)
+	return n, err == nil && n.Number > 0 && n.file() == file
+}
+
+// SegmentHeader is not encrypted, so that a continuous backup can resume without a secret key.
+type SegmentHeader struct {
+	Name      string              `json:"name"`
+	Positions map[uint32]Position `json:"positions"`           // after this segment, of the partitions that have changed
+	Tokens    *[]byte             `json:"tokens,omitempty"`    // an AccessList, stored like a page; nil: no change
+	ReadOnly  bool                `json:"read_only,omitempty"` // at its cut, the cluster was read-only, and all writes had ended
+	CutFacts
+}
+
+// CutFacts is what a standby must know of a cut, besides its keys.
+type CutFacts struct {
+	// Source is set if the cluster is a standby itself. It is the moment of the first source's keys that it had, in Unix milliseconds.
+	Source int64 `json:"source_moment,omitempty"`
+	// TokenState says whether the last list of tokens is still that of the cluster. Empty: not known, as with older releases.
+	TokenState string `json:"token_state,omitempty"`
+}
+
+const TokensCurrent, TokensStale = "current", "stale"
+
+// Segment is a file that was read.
+type Segment struct {
+	SegmentHeader
+	Body []byte // as it is stored
+}
+
+// EncodePages returns the body of a segment.
+func EncodePages(pages []*kringv1.LogPage, keys crypt.PublicKeys) ([]byte, error) {
+	body, err := (&kringv1.LogPages{Pages: pages}).MarshalVT()
+	if err != nil {
+		return nil, err
+	}
+	return Pack(body, keys)
+}
+
+func EncodeSegment(h SegmentHeader, body []byte) ([]byte, error) {
+	header, err := json.Marshal(h)
+	if err != nil {
+		return nil, err
+	}
+	if header, err = Compress(header); err != nil {
+		return nil, err
+	}
+	return SealSegment(append(append(binary.AppendUvarint(nil, uint64(len(header))), header...), body...)), nil
+}
+
+func SealSegment(rest []byte) []byte {
+	sum := sha256.Sum256(rest)
+	return bytes.Join([][]byte{[]byte(segmentMagic), sum[:], rest}, nil)
+}
+
+// ReadSegment reads a segment, and checks its checksum and its header.
+func ReadSegment(ctx context.Context, t target.Target, n SegmentName, partitions int) (s *Segment, err error) {
+	err = SecondLook(func() error {
+		b, err := GetSegment(ctx, t, n, 0, MaxFileBytes)
+		if err == nil {
+			s, err = DecodeSegment(n.String(), b, partitions)
+		}
+		return err
+	})
+	return s, err
+}
+
+func GetSegment(ctx context.Context, t target.Target, n SegmentName, offset, length int64) ([]byte, error) {
+	b, err := t.Get(ctx, n.String(), offset, length)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, Damagef(n.String(), "it is missing")
+	}
+	return b, err
+}
+
+func DecodeSegment(name string, b []byte, partitions int) (*Segment, error) {
+	b, ok := bytes.CutPrefix(b, []byte(segmentMagic))
+	if !ok || len(b) < sha256.Size {
+		return nil, Damagef(name, "it is no segment that this release knows")
+	}
+	sum, b := [sha256.Size]byte(b), b[sha256.Size:]
+	length, n := binary.Uvarint(b)
+	if sha256.Sum256(b) != sum || n <= 0 || length > uint64(len(b)-n) {
+		return nil, Damagef(name, "its checksum is wrong")
+	}
+	header, err := Decompress(name, b[n:n+int(length)])
+	if err != nil {
+		return nil, err
+	}
+	s := &Segment{Body: b[n+int(length):]}
+	if err := json.Unmarshal(header, &s.SegmentHeader); err != nil {
+		return nil, Damagef(name, "%v", err)
+	}
+	if s.Name != name {
+		return nil, Damagef(name, "it was written as %.100q", s.Name)
+	}
+	for id := range s.Positions {
+		if id >= uint32(partitions) {
+			return nil, Damagef(name, "partition %d is out of range", id)
+		}
+	}
+	return s, nil
+}
+
+// LogPage is a page of a segment. Its records share the memory of that segment.
+type LogPage struct {
+	Partition  uint32
+	Since, Seq uint64
+	Records    []*record
+}
+
+// Pages decodes the body.
+func (s *Segment) Pages(unpack Unpacker, partitions int) ([]LogPage, error) {
+	b, err := unpack(s.Name, s.Body)
+	if err != nil {
+		return nil, err
+	}
+	var stored kringv1.LogPages
+	if err := stored.UnmarshalVTUnsafe(b); err != nil {
+		return nil, Damagef(s.Name, "%v", err)
+	}
+	pages := make([]LogPage, len(stored.Pages))
+	for i, p := range stored.Pages {
+		var records kringv1.BackupRecords
+		if p.Partition >= uint32(partitions) || records.UnmarshalVTUnsafe(p.Records) != nil {
+			return nil, Damagef(s.Name, "page %d is malformed", i)
+		}
+		pages[i] = LogPage{p.Partition, p.Since, p.Seq, records.Records}
+	}
+	return pages, nil
+}
+
+// ReadTokens decodes the list of a segment; nil: it has none.
+func (s *Segment) ReadTokens(unpack Unpacker) (*kringv1.AccessList, error) {
+	if s.Tokens == nil {
+		return nil, nil
+	}
+	b, err := unpack(s.Name, *s.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	list := new(kringv1.AccessList)
+	if err := proto.Unmarshal(b, list); err != nil {
+		return nil, Damagef(s.Name, "its tokens: %v", err)
+	}
+	return list, nil
+}

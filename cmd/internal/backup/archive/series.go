@@ -1,0 +1,72 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+)
+
+// Series names a file that is overwritten. In a target that forbids overwrites, each new content gets the next number.
+type Series struct{ stem, extension string }
+
+var (
+	Claims           = Series{"writer", ""}
+	ContinuousClaims = Series{"streamer", ""} // a backup beside a continuous backup does not stop it
+	Checkpoints      = Series{"unfinished", ".json"}
+)
+
+func (s Series) Name(number int) string {
+	if number == 0 {
+		return s.stem + s.extension
+	}
+	return s.stem + "-" + strconv.Itoa(number) + s.extension
+}
+
+func (s Series) number(name string) (int, bool) {
+	n, err := strconv.Atoi(strings.TrimSuffix(strings.TrimPrefix(name, s.stem+"-"), s.extension))
+	if err != nil || n < 0 {
+		n = 0
+	}
+	return n, name == s.Name(n)
+}
+
+func (s Series) Has(name string) bool {
+	_, ok := s.number(name)
+	return ok
+}
+
+// Newest returns the file of the series that counts in a listing.
+func (s Series) Newest(sizes map[string]int64) Slot {
+	newest := Slot{Series: s}
+	for name := range sizes {
+		if n, ok := s.number(name); ok {
+			newest.At, newest.Exists = max(newest.At, n), true
+		}
+	}
+	return newest
+}
+
+// Slot is the newest file of a series.
+type Slot struct {
+	Series
+	At        int
+	Exists    bool
+	Immutable bool // the target has refused an overwrite
+}
+
+func (s *Slot) File() string { return s.Name(s.At) }
+
+func (s *Slot) Put(ctx context.Context, t target.Target, data []byte) error {
+	if !s.Immutable {
+		err := t.Put(ctx, s.File(), data)
+		if !s.Exists || !errors.Is(err, target.ErrRefused) {
+			s.Exists = s.Exists || err == nil
+			return err
+		}
+	}
+	s.At, s.Immutable = s.At+1, true
+	return t.Put(ctx, s.File(), data)
+}

@@ -1,0 +1,109 @@
+package readback
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/tree"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// ChangesOptions are the options of Changes.
+type ChangesOptions struct {
+	archive.Common
+	Prefix       []byte
+	Exact        bool // Prefix is a whole key
+	Deletes      bool // omit the writes
+	Since, Until time.Time
+}
+
+// Change is the last change of a key between two moments of a continuous backup.
+type Change struct {
+	Before  time.Time // the last moment without it
+	Moment  time.Time // the first moment with it
+	Key     []byte    // valid only during the call
+	Deleted bool      // or expired
+}
+
+// Changes calls visit for the changes of some keys between two times, ordered by their moments. It says which parts of that
+// time the continuous backup lacks. It returns the last moment that it has read.
+func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(Change) error) (time.Time, error) {
+	c, err := archive.ReadCatalog(ctx, t, o.Common, time.Time{})
+	if err != nil {
+		return time.Time{}, err
+	}
+	chains := slices.DeleteFunc(c.Chains(), func(ch archive.Chain) bool { return !ch.Live || ch.Base.Moment.After(o.Until) })
+	if len(chains) == 0 {
+		return time.Time{}, fmt.Errorf("%s has %w of 'kring backup --continuous' up to %s", t, archive.ErrNoBackup, archive.Stamp(o.Until))
+	}
+	reached := o.Since
+	for i, ch := range chains {
+		switch reaches, err := c.Reaches(ctx, ch, o.Since); {
+		case err != nil:
+			return reached, err
+		case !reaches && i+1 < len(chains):
+			continue
+		case ch.Base.Err != nil:
+			return reached, fmt.Errorf("the moments after the backup of %s cannot be restored: %w\n%s", archive.Stamp(ch.Base.Moment), ch.Base.Err, skipAdvice(chains[i+1:]))
+		case ch.Base.Moment.After(reached) && !sameCut(ch.Base.Moment, reached):
+			o.Say(fmt.Sprintf("warning: the changes between %s and %s are not in the continuous backup", archive.Stamp(reached), archive.Stamp(ch.Base.Moment)))
+		}
+		r := replay{Common: o.Common, catalog: c, chain: ch, from: o.Since.UnixMilli() + 1}
+		r.ends = func(n archive.SegmentName) bool { return !n.Partial && n.Moment >= o.Until.UnixMilli() }
+		r.visit = func(n archive.SegmentName, pages []archive.LogPage) error { return o.visitPages(n, pages, visit) }
+		err := r.run(ctx)
+		if broken := new(archive.Interruption); errors.As(err, &broken) {
+			err = fmt.Errorf("%w\nThe moments after %s cannot be restored. %s", broken.Cause, archive.Stamp(broken.LastGood), skipAdvice(chains[i+1:]))
+		}
+		if err != nil {
+			return r.lastGood, err
+		}
+		reached = r.lastGood
+	}
+	return reached, nil
+}
+
+// skipAdvice says how to read the chains after a damaged one.
+func skipAdvice(later []archive.Chain) string {
+	if len(later) == 0 {
+		return "'kring backup list' shows the periods that remain"
+	}
+	return fmt.Sprintf("For the changes after the damage, give --since %s", archive.Stamp(later[0].Base.Moment))
+}
+
+func (o *ChangesOptions) visitPages(n archive.SegmentName, pages []archive.LogPage, visit func(Change) error) error {
+	if !archive.TimeOf(n.After).Before(o.Until) {
+		return nil
+	}
+	if !n.Partial && archive.TimeOf(n.Moment).Sub(archive.TimeOf(n.After)) > archive.MaxPause {
+		o.Say(fmt.Sprintf("warning: the continuous backup has no moment between %s and %s, so it has only the last change of each key in that time",
+			archive.Stamp(archive.TimeOf(n.After)), archive.Stamp(archive.TimeOf(n.Moment))))
+	}
+	for _, p := range pages {
+		for _, rec := range p.Records {
+			c := Change{Before: archive.TimeOf(n.After), Moment: archive.TimeOf(n.Moment), Key: rec.Key, Deleted: rec.Kind == kringv1.BackupRecord_KIND_DELETED}
+			if !o.selects(rec.Key) || o.Deletes && !c.Deleted {
+				continue
+			}
+			if err := visit(c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// selects leaves out the gateways' own keys, unless the prefix asks for them. It never selects a page of a large collection:
+// each change of a page also changes the collection's key.
+func (o *ChangesOptions) selects(key []byte) bool {
+	own := func(key []byte) bool { return string(key) >= ownkeys.First && string(key) < ownkeys.End }
+	return bytes.HasPrefix(key, o.Prefix) && own(key) == own(o.Prefix) && tree.HiddenPrefixOf(key) == "" &&
+		(!o.Exact || len(key) == len(o.Prefix))
+}

@@ -1,0 +1,281 @@
+package readback
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// RestoreOptions are the options of Restore.
+type RestoreOptions struct {
+	archive.Common
+	At        time.Time // use the newest moment up to this time; zero: that of an unfinished restore, or the newest
+	FailOnGap bool      // refuse a moment long before At, unless no key has changed in between
+	Prefix    []byte    // of the keys in the backup
+	ToPrefix  []byte    // replaces Prefix
+	Merge     bool      // the cluster may have keys with ToPrefix
+	Overwrite bool      // replace keys that exist
+	ExtendTTL bool      // add the age of the backup to every expiry
+	DryRun    bool
+	Versions  string        // VersionsAuto, VersionsRaise or VersionsKeep
+	Timeout   time.Duration // for copies to catch up after versions were raised
+
+	Settings bool            // also restore the limits for transfers
+	Tokens   bool            // also restore the tokens
+	NoKeys   bool            // restore only those
+	Control  archive.Control // needed for Settings and Tokens
+
+	BatchKeys, SpoolBytes int // 0: the constants
+}
+
+// Restored says what one run has done, or would do.
+type Restored struct {
+	Moment   time.Time `json:"moment"`
+	Gap      *Gap      `json:"gap,omitempty"`
+	DryRun   bool      `json:"dry_run"`
+	Written  int64     `json:"written"`
+	Kept     int64     `json:"kept"`               // keys that exist, and keep their present value
+	Replaced int64     `json:"replaced,omitempty"` // of Written; only a dry run counts them
+	Expired  int64     `json:"expired"`
+	Earlier  int64     `json:"earlier,omitempty"` // keys that an earlier run has written, and that are still there
+
+	Target      string   `json:"target"`
+	Limits      bool     `json:"limits,omitempty"`       // the limits for transfers are those of the backup
+	Tokens      []string `json:"tokens,omitempty"`       // of the backup that the cluster now has
+	NotRestored []string `json:"not_restored,omitempty"` // each with its reason
+	Continues   bool     `json:"continues,omitempty"`    // this cluster may now add backups to the target
+}
+
+func (r *Restored) omit(format string, args ...any) {
+	r.NotRestored = append(r.NotRestored, fmt.Sprintf(format, args...))
+}
+
+// restoring is one run of Restore.
+type restoring struct {
+	RestoreOptions
+	cluster   archive.Cluster
+	id        string // of the cluster
+	target    target.Target
+	catalog   *archive.Catalog
+	point     archive.Point
+	gap       *Gap                   // nil: none
+	successor string                 // the marker that passes the target on, as of the beginning; empty: the restore does not
+	m         *archive.Manifest      // of the point's backup
+	spool     *spool                 // nil: the point has no segments
+	settings  *archive.SavedSettings // nil: the backup has none
+	reader    *reader
+	resumes   bool
+	first     int // partitions of the backup that earlier runs have restored
+	held      bool
+	pins      []archive.Pin // to delete at the end
+}
+
+// Restore writes the keys of a backup to a cluster. It reads all of them once before it changes anything. The coordinators
+// have a note of its progress until it is complete. The tokens come last, so that no application sees half of its keys.
+func Restore(ctx context.Context, c archive.Cluster, t target.Target, o RestoreOptions) (*Restored, error) {
+	r := &restoring{RestoreOptions: o, cluster: c, target: t}
+	counts, err := r.prepare(ctx)
+	defer r.closeSpool()
+	if err != nil {
+		r.giveUp(ctx)
+		if errors.Is(err, archive.ErrDamaged) && !errors.As(err, new(*archive.Interruption)) {
+			err = fmt.Errorf("%w\n'kring backup verify' shows which backups are intact; --at selects one", err)
+		}
+		return nil, fmt.Errorf("%w\nThis run has written no keys", err)
+	}
+	result := &Restored{Moment: r.point.Moment, Gap: r.gap, DryRun: r.DryRun, Target: t.String()}
+	if !r.NoKeys {
+		if err := r.load(ctx, counts, result); err != nil {
+			return nil, err
+		}
+	}
+	if r.successor != "" {
+		result.Continues = r.succeed(ctx)
+	}
+	if err := r.restoreSettings(ctx, r.settings, r.whole() && r.m.Cluster != r.id, result); err != nil {
+		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s", err, archive.Stamp(r.m.Moment))
+	}
+	return result, nil
+}
+
+func (r *restoring) whole() bool { return len(r.Prefix) == 0 && len(r.ToPrefix) == 0 }
+
+// prepare does everything before the first write. It returns the number of keys to restore from each partition.
+func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
+	if err := r.open(ctx); err != nil || r.NoKeys {
+		return nil, err
+	}
+	raise, err := r.mustRaise(ctx, r.m)
+	if err == nil {
+		err = r.checkGap(ctx)
+	}
+	if err == nil && r.whole() && !r.DryRun && r.catalog.Last().Cluster != r.id {
+		r.successor, err = r.catalog.SuccessorMarker(ctx, r.id)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !r.DryRun {
+		if err := r.hold(ctx); err != nil {
+			return nil, err
+		}
+	}
+	counts, err := r.count(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case sum(counts) == 0:
+		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", archive.Stamp(r.point.Moment), withPrefix(r.Prefix))
+	case raise && r.DryRun:
+		r.Say("the restore would first raise the versions of this cluster")
+	case raise:
+		if err := RaiseVersions(ctx, r.cluster, r.Common, r.m.HighestVersion(), r.Timeout); err != nil {
+			return nil, fmt.Errorf("%w\nThe versions are not raised yet. Raising needs an administrator and all nodes: run the command "+
+				"again with those, or give --versions keep (old ETags may match)", err)
+		}
+	}
+	return counts, nil
+}
+
+// open chooses the moment, and reads the manifest of its backup.
+func (r *restoring) open(ctx context.Context) (err error) {
+	near := r.At
+	if near.IsZero() {
+		near = time.Now()
+	}
+	if r.catalog, err = archive.ReadCatalog(ctx, r.target, r.Common, near); err != nil {
+		return err
+	}
+	if r.point, err = r.catalog.Locate(ctx, r.At, r.Common); err != nil {
+		return err
+	}
+	notes, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{})
+	if err != nil {
+		return err
+	}
+	r.id = notes.GetClusterId()
+	if !r.NoKeys {
+		if err := r.resume(ctx, notes); err != nil {
+			return err
+		}
+	}
+	if r.m, err = archive.ReadManifest(ctx, r.target, archive.ManifestName(r.point.Backup)); err != nil {
+		return err
+	}
+	r.first = min(r.first, len(r.m.Partitions))
+	if !r.m.Encrypted() && !r.SecretKeys.Empty() {
+		r.Say(fmt.Sprintf("the backup of %s is not encrypted", archive.Stamp(r.point.Moment)))
+	}
+	r.settings, err = r.checkSettings(ctx, r.m)
+	return err
+}
+
+// count reads and checks the keys of the range. It ignores what earlier checks have found, because the range may not need
+// the damaged part of a file.
+func (r *restoring) count(ctx context.Context) (counts []int64, err error) {
+	sizes := maps.Clone(r.catalog.Sizes)
+	maps.DeleteFunc(sizes, func(name string, _ int64) bool { return strings.HasPrefix(name, archive.DamagedPrefix) })
+	if err := r.m.CheckListing(sizes); err != nil {
+		return nil, err
+	}
+	if err := r.readSegments(ctx); err != nil {
+		return nil, err
+	}
+	err = archive.SecondLook(func() (err error) {
+		if r.reader, err = r.newReader(ctx, r.Prefix); err == nil {
+			counts, err = r.reader.count(ctx, r.Common, r.checkKey)
+		}
+		return err
+	})
+	if r.m.CheckListing(r.catalog.Sizes) == nil {
+		archive.MarkDamage(ctx, r.target, r.Common, err)
+	}
+	return counts, err
+}
+
+// resume continues an unfinished restore with the same options, at its moment. Otherwise it checks that the range may be
+// written.
+func (r *restoring) resume(ctx context.Context, notes *kringv1.BackupNotes) error {
+	occupied, err := r.cluster.HasKeys(ctx, r.ToPrefix)
+	if err != nil || !occupied { // whatever an earlier run has written is gone
+		return err
+	}
+	for _, n := range notes.GetRestores() {
+		if !bytes.Equal(n.GetToPrefix(), r.ToPrefix) {
+			continue
+		}
+		moment := time.UnixMilli(n.GetMomentUnixMillis())
+		earlier, found, err := r.locateExactly(ctx, moment)
+		var advice string
+		switch {
+		case err != nil:
+			return err
+		case !found:
+			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
+		case !bytes.Equal(n.GetOptions(), r.Hash()):
+			advice = "resume it with its --prefix, --overwrite and --extend-ttl"
+		case !r.At.IsZero() && !moment.Equal(r.point.Moment):
+			advice = "resume it with --at " + archive.Stamp(moment)
+		}
+		if advice != "" {
+			return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s, or run "+
+				"'kring restore --abandon --to-prefix %q'", archive.Stamp(moment), advice, r.ToPrefix)
+		}
+		r.point, r.resumes, r.first = earlier, true, int(n.GetDone())
+		r.Say(fmt.Sprintf("resuming the restore of %s after %d of %d partitions", archive.Stamp(moment), n.GetDone(), n.GetPartitions()))
+		return nil
+	}
+	if r.Merge {
+		return nil
+	}
+	return fmt.Errorf("the cluster has keys%s: --merge adds the missing ones, --overwrite also replaces the others, and "+
+		"--to-prefix restores beside them", withPrefix(r.ToPrefix))
+}
+
+func withPrefix(prefix []byte) string {
+	if len(prefix) == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" with the prefix %q", prefix)
+}
+
+func (r *restoring) checkKey(rec *record) error {
+	if n := len(rec.Key) - len(r.Prefix) + len(r.ToPrefix); n < 1 || n > ring.MaxKeyBytes {
+		return fmt.Errorf("with --to-prefix, the key %.100q would have %d bytes: 1 to %d are possible", rec.Key, n, ring.MaxKeyBytes)
+	}
+	return nil
+}
+
+// Hash identifies the options that must stay the same when a restore resumes.
+func (o *RestoreOptions) Hash() []byte {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%x %t %t", o.Prefix, o.Overwrite, o.ExtendTTL))
+	return sum[:]
+}
+
+// Abandon removes the notes of the unfinished restores within a prefix, and returns them. Their keys stay.
+func Abandon(ctx context.Context, c archive.Cluster, prefix []byte) (abandoned []*kringv1.RestoreNote, err error) {
+	notes, err := c.Note(ctx, &kringv1.NoteBackupRequest{})
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range notes.GetRestores() {
+		if !bytes.HasPrefix(n.GetToPrefix(), prefix) {
+			continue
+		}
+		if _, err := c.Note(ctx, &kringv1.NoteBackupRequest{Restore: n, Forget: true}); err != nil {
+			return abandoned, err
+		}
+		abandoned = append(abandoned, n)
+	}
+	return abandoned, nil
+}

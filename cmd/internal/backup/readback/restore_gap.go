@@ -1,0 +1,75 @@
+package readback
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// Gap is a time before --at for which the target has no moment, and in which keys may have changed.
+type Gap struct {
+	From time.Time `json:"from"` // the moment of the restore
+	To   time.Time `json:"to"`
+}
+
+func (g *Gap) String() string {
+	return fmt.Sprintf("the target has no moment between %s and %s (%s), so the writes of that time are missing", archive.Stamp(g.From),
+		archive.Stamp(g.To), g.To.Sub(g.From).Round(time.Second))
+}
+
+// checkGap warns if the point lies long before At, unless the keys provably had the same state at both times.
+func (r *restoring) checkGap(ctx context.Context) error {
+	if r.NoKeys || r.At.Sub(r.point.Moment) <= archive.MaxPause {
+		return nil
+	}
+	if idle, err := r.provablyIdle(ctx); err != nil || idle {
+		return err
+	}
+	r.gap = &Gap{From: r.point.Moment, To: r.At.UTC()}
+	if r.FailOnGap {
+		return fmt.Errorf("%s. To accept that, give --at %s", r.gap, archive.Stamp(r.point.Moment))
+	}
+	r.Say("warning: " + r.gap.String())
+	return nil
+}
+
+// provablyIdle reports whether the logs have stayed at the point's positions until after At. The next backup can prove that.
+// So can the cluster itself, which matters because an idle continuous backup writes a segment only every few minutes.
+func (r *restoring) provablyIdle(ctx context.Context) (bool, error) {
+	positions := r.m.Partitions
+	if r.point.Last != (archive.SegmentName{}) {
+		var err error
+		if positions, _, err = r.catalog.PositionsAfter(ctx, r.point.Chain, r.point.Last); err != nil {
+			return false, ignoreDamage(err) // the restore reports it with the last good moment
+		}
+	}
+	if i := slices.IndexFunc(r.catalog.Backups, func(i *archive.Info) bool { return i.Manifest != nil && i.Moment.After(r.At) }); i >= 0 {
+		next := r.catalog.Backups[i].Manifest
+		return next.Cluster == r.m.Cluster && next.Rank().After(r.m.Rank()) && slices.EqualFunc(positions, next.Partitions, func(p, q archive.Position) bool {
+			return p.StillAt(&kringv1.BackupPosition{Seq: q.Seq, Epoch: q.Epoch, Run: q.DecodedMark().GetRun()})
+		}), nil
+	}
+	if r.id != r.m.Cluster {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, archive.NoteTimeout)
+	defer cancel()
+	now, err := r.cluster.Positions(ctx, false)
+	if err != nil {
+		r.Say(fmt.Sprintf("cannot ask the cluster whether keys have changed after %s: %v", archive.Stamp(r.point.Moment), err))
+		return false, nil
+	}
+	return slices.EqualFunc(positions, now.GetPartitions(), func(p archive.Position, at *kringv1.BackupPosition) bool { return p.StillAt(at) }), nil
+}
+
+func ignoreDamage(err error) error {
+	if errors.Is(err, archive.ErrDamaged) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,260 @@
+package readback
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/tree"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+const (
+	batchKeys  = 8192
+	batchBytes = 1 << 20
+	noteEvery  = 2 * time.Second
+)
+
+// loader is one pass over the keys of a restore.
+type loader struct {
+	*restoring
+	total int64  // keys
+	age   uint64 // milliseconds to add to every expiry
+
+	mu       sync.Mutex
+	result   Restored
+	restored []bool // by partition
+	forest   forest
+}
+
+// load writes the keys. If all nodes restart meanwhile, their disks may have been set back. So it then checks all keys again.
+func (r *restoring) load(ctx context.Context, counts []int64, result *Restored) error {
+	r.BatchKeys = cmp.Or(r.BatchKeys, batchKeys)
+	if r.DryRun {
+		l := r.newLoader(counts, result)
+		err := l.write(ctx, counts)
+		*result = l.result
+		return err
+	}
+	for before := archive.AskStarts(ctx, r.cluster, r.Common); ; {
+		l := r.newLoader(counts, result)
+		stop := l.report(ctx)
+		err := l.write(ctx, counts)
+		stop()
+		if err != nil {
+			return l.interrupted(ctx, err)
+		}
+		after := archive.AskStarts(ctx, r.cluster, r.Common)
+		if !before.AllEnded(after) {
+			*result = l.result
+			break
+		}
+		r.Say("all nodes have restarted during the restore: checking the keys again")
+		before, r.first = after, len(counts)
+	}
+	if err := r.release(ctx); err != nil {
+		return fmt.Errorf("%w\nAll keys are restored, but the coordinators have not noted that. Run the same command again", err)
+	}
+	return nil
+}
+
+func (r *restoring) newLoader(counts []int64, result *Restored) *loader {
+	l := &loader{restoring: r, total: sum(counts), restored: make([]bool, len(counts)), result: *result}
+	if r.ExtendTTL {
+		l.age = uint64(max(time.Since(r.point.Moment).Milliseconds(), 0))
+	}
+	return l
+}
+
+// write restores all partitions. Small ones share a batch, because their keys may spread over all partitions of the cluster.
+func (l *loader) write(ctx context.Context, counts []int64) error {
+	bounds, keys := []int{0}, int64(0)
+	for id := range counts {
+		keys += counts[id]
+		if id+1 == len(counts) || id+1 == l.first || keys+counts[id+1] > int64(l.BatchKeys) {
+			bounds, keys = append(bounds, id+1), 0
+		}
+	}
+	err := archive.Each(ctx, l.Parallel, len(bounds)-1, func(ctx context.Context, i int) error { return l.partitions(ctx, bounds[i], bounds[i+1]) })
+	if err != nil {
+		return err
+	}
+	return l.plant(ctx)
+}
+
+// interrupted notes the last progress, and adds to err how to continue.
+func (l *loader) interrupted(ctx context.Context, err error) error {
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), noteEvery)
+	defer cancel()
+	if l.note(last, l.done(), false) != nil {
+		l.Say("the coordinators did not note the last progress: the next run repeats some keys")
+	}
+	var at string
+	if moment := l.result.Moment; !l.At.IsZero() && !l.At.Equal(moment) { // an age selects another backup later
+		at = ", with --at " + archive.Stamp(moment)
+	}
+	return fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least %d keys. "+
+		"Run the same command again to resume it%s", err, l.done(), len(l.restored), l.result.Written, at)
+}
+
+// report sends the progress to the coordinators until stop is called. The restore continues without them.
+func (l *loader) report(ctx context.Context) (stop func()) {
+	end := make(chan struct{}) // a canceled note could be decided after the last one
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			select {
+			case <-end:
+				return
+			case <-time.After(noteEvery):
+			}
+			if err := l.note(ctx, l.done(), false); err != nil && ctx.Err() == nil {
+				l.Say(fmt.Sprintf("the coordinators did not note the progress: %v", err))
+			}
+		}
+	})
+	return func() {
+		close(end)
+		running.Wait()
+	}
+}
+
+// done returns the first partition that is not restored.
+func (l *loader) done() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if i := slices.Index(l.restored[l.first:], false); i >= 0 {
+		return l.first + i
+	}
+	return len(l.restored)
+}
+
+// partitions restores the partitions from from up to to.
+func (l *loader) partitions(ctx context.Context, from, to int) error {
+	send := l.send
+	if to <= l.first && !l.Overwrite && !l.DryRun { // only a write makes sure that a key has the backup's value
+		send = l.sendMissing
+	}
+	var batch []*record
+	size, expired := 0, int64(0)
+	for id := from; id < to; id++ {
+		err := l.reader.walk(ctx, id, func(rec *record) error {
+			from := rec.Key
+			if tree.HiddenPrefixOf(from) != "" {
+				return nil
+			}
+			if !l.adapt(rec) {
+				expired++
+				return nil
+			}
+			rec, err := archive.Detach(rec) // with a prefix, each key of a batch may be of another page
+			if err != nil || !l.DryRun && l.forest.keep(rec, from) {
+				return err
+			}
+			batch, size = append(batch, rec), size+rec.SizeVT()
+			if len(batch) < l.BatchKeys && size < batchBytes {
+				return nil
+			}
+			full := batch
+			batch, size = nil, 0
+			return send(ctx, full)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if err := send(ctx, batch); err != nil {
+		return err
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.result.Expired += expired
+	for id := from; id < to; id++ {
+		l.restored[id] = true
+	}
+	return nil
+}
+
+// adapt gives a record its new key and expiry. It returns false if the key has expired. Redis's messages end
+// with their delivery, so they count as expired.
+func (l *loader) adapt(rec *record) bool {
+	if !slices.Equal(l.Prefix, l.ToPrefix) {
+		rec.Key = slices.Concat(l.ToPrefix, rec.Key[len(l.Prefix):])
+	}
+	if bytes.HasPrefix(rec.Key, []byte(ownkeys.Messages)) {
+		return false
+	}
+	a := rec.Attributes
+	if a.GetExpiresUnixMillis() == 0 {
+		return true
+	}
+	a.ExpiresUnixMillis += min(l.age, math.MaxUint64-a.ExpiresUnixMillis)
+	return a.ExpiresUnixMillis > uint64(time.Now().UnixMilli())
+}
+
+func (l *loader) send(ctx context.Context, batch []*record) error {
+	return l.deliver(ctx, batch, l.DryRun, func(keys, existed int64) {
+		if l.Overwrite {
+			l.count(Restored{Written: keys, Replaced: existed})
+		} else {
+			l.count(Restored{Written: keys - existed, Kept: existed})
+		}
+	})
+}
+
+// sendMissing is send for keys that an earlier run has written. They may have been deleted since. It sends their values
+// only if a key is missing.
+func (l *loader) sendMissing(ctx context.Context, batch []*record) error {
+	names, found := make([]*record, len(batch)), int64(0)
+	for i, rec := range batch {
+		names[i] = &record{Key: rec.Key}
+	}
+	if err := l.deliver(ctx, names, true, func(_, existed int64) { found += existed }); err != nil {
+		return err
+	}
+	if found == int64(len(batch)) {
+		l.count(Restored{Earlier: found})
+		return nil
+	}
+	return l.deliver(ctx, batch, false, func(keys, existed int64) { l.count(Restored{Written: keys - existed, Earlier: existed}) })
+}
+
+// deliver sends records until none is postponed. It calls accepted after each answer.
+func (l *loader) deliver(ctx context.Context, batch []*record, dryRun bool, accepted func(keys, existed int64)) error {
+	for len(batch) > 0 {
+		resp, err := l.cluster.RestoreKeys(ctx, &kringv1.RestoreKeysRequest{ClusterId: l.id, Records: batch, Overwrite: l.Overwrite, DryRun: dryRun})
+		if err != nil {
+			return err
+		}
+		var again []*record
+		for _, i := range resp.GetPostponed() {
+			if i >= uint32(len(batch)) {
+				return errors.New("the gateway postponed a key that it was not sent")
+			}
+			again = append(again, batch[i])
+		}
+		accepted(int64(len(batch)-len(again)), int64(resp.GetExisted()))
+		batch = again
+	}
+	return nil
+}
+
+func (l *loader) count(more Restored) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r := &l.result
+	r.Written, r.Replaced, r.Kept, r.Earlier = r.Written+more.Written, r.Replaced+more.Replaced, r.Kept+more.Kept, r.Earlier+more.Earlier
+	phase := "restoring"
+	if l.DryRun {
+		phase = "comparing"
+	}
+	l.Progress(phase, r.Written+r.Kept+r.Earlier+r.Expired, l.total)
+}

@@ -1,0 +1,105 @@
+package readback
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// FetchAheadBytes bounds the stored bytes of the segments that wait for their turn.
+const FetchAheadBytes = 32 << 20
+
+// segmentReader reads segments in order, and proves that each continues the one before. Restores, checks and standbys use it.
+// It fetches Parallel segments at a time, and decodes one.
+type segmentReader struct {
+	archive.Common
+	target target.Target
+	base   *archive.Manifest // has the partitions and the encryption
+	sealed bool              // check only what needs no secret key, and decode no pages
+	seqs   map[uint32]uint64 // at which the next page of a partition must begin, if that is known
+}
+
+// loaded is a segment that was read.
+type loaded struct {
+	archive.SegmentHeader
+	pages  []archive.LogPage
+	tokens *kringv1.AccessList
+}
+
+// read passes each segment to visit, with its place in names. If a segment cannot be read, it returns that one with the error.
+func (r *segmentReader) read(ctx context.Context, names []archive.SegmentName, visit func(int, *loaded) error) (failed archive.SegmentName, _ error) {
+	share := int64(FetchAheadBytes / r.Parallel)
+	for first := 0; first < len(names); first += r.Parallel {
+		fetched := make([][]byte, min(r.Parallel, len(names)-first))
+		problems := make([]error, len(fetched))
+		err := archive.Each(ctx, len(fetched), len(fetched), func(ctx context.Context, i int) error {
+			fetched[i], problems[i] = archive.GetSegment(ctx, r.target, names[first+i], 0, share) // the earlier segments still count
+			return nil
+		})
+		if err != nil {
+			return archive.SegmentName{}, err
+		}
+		for i := range fetched {
+			n, b := names[first+i], fetched[i]
+			fetched[i] = nil
+			l, err := r.complete(ctx, n, b, share, problems[i])
+			if err == nil {
+				err = r.check(n, l.pages)
+			}
+			if err != nil {
+				return n, err
+			}
+			if err := visit(first+i, l); err != nil {
+				return archive.SegmentName{}, err
+			}
+		}
+	}
+	return archive.SegmentName{}, nil
+}
+
+// complete decodes a segment of which at most share bytes were fetched. It counts as damaged only if a second read agrees.
+func (r *segmentReader) complete(ctx context.Context, n archive.SegmentName, b []byte, share int64, err error) (*loaded, error) {
+	if err == nil && int64(len(b)) == share { // the two reads overlap, because S3 refuses a range that begins at the end
+		var rest []byte
+		rest, err = archive.GetSegment(ctx, r.target, n, share-1, archive.MaxFileBytes-share+1)
+		b = slices.Concat(b[:share-1], rest)
+	}
+	var s *archive.Segment
+	if err == nil {
+		s, err = archive.DecodeSegment(n.String(), b, len(r.base.Partitions))
+	}
+	if errors.Is(err, archive.ErrDamaged) {
+		s, err = archive.ReadSegment(ctx, r.target, n, len(r.base.Partitions))
+	}
+	if err != nil {
+		return nil, err
+	}
+	l := &loaded{SegmentHeader: s.SegmentHeader}
+	if r.sealed {
+		return l, nil
+	}
+	unpack := r.base.Unpacker(r.SecretKeys)
+	if l.pages, err = s.Pages(unpack, len(r.base.Partitions)); err == nil {
+		l.tokens, err = s.ReadTokens(unpack)
+	}
+	return l, err
+}
+
+// check proves that the pages of a segment continue the earlier ones.
+func (r *segmentReader) check(n archive.SegmentName, pages []archive.LogPage) error {
+	seqs := make(map[uint32]uint64, len(pages))
+	for _, p := range pages {
+		if seq := cmp.Or(seqs[p.Partition], r.seqs[p.Partition], p.Since); seq != p.Since {
+			return archive.Damagef(n.String(), "it continues partition %d after entry %d instead of %d", p.Partition, p.Since, seq)
+		}
+		seqs[p.Partition] = p.Seq
+	}
+	maps.Copy(r.seqs, seqs)
+	return nil
+}

@@ -1,0 +1,185 @@
+package readback
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// ErrGap means that the segments in a target do not lead from a reader's state to the newest moment. The reader must begin again
+// with the newest Base.
+var ErrGap = errors.New("the continuous backup has a gap")
+
+// ErrNotContinuous means that a target has no moment of a continuous backup.
+var ErrNotContinuous = errors.New("has no continuous backup")
+
+// Place is the place after a segment.
+type Place = kringv1.SegmentPlace
+
+// relistEvery is how often a Tail lists all markers and manifests. In between, it sees only markers that sort after the known ones.
+const relistEvery = time.Minute
+
+// Tail reads a continuous backup while it grows. It never writes to the target, and lists data files only for Base.Open. It is not safe
+// for concurrent use.
+type Tail struct {
+	segmentReader
+
+	catalog   *archive.Catalog // has only markers of folders, and the newest manifests without their files
+	manifests []time.Time
+	listed    time.Time     // zero: the catalog is in doubt
+	newest    string        // marker before that listing
+	last      archive.Chain // of the catalog
+
+	checked archive.Stretch     // where seqs is valid
+	broken  archive.SegmentName // was damaged at the last reading; zero: none
+	probed  probe
+
+	StepBytes int // from which a step takes no further segment; 0: the default
+}
+
+// NewTail returns a reader of a target.
+func NewTail(t target.Target, o archive.Common) *Tail {
+	return &Tail{segmentReader: segmentReader{Common: o, target: t}}
+}
+
+// refresh updates the catalog. That usually takes one listing, which is empty.
+func (t *Tail) refresh(ctx context.Context) error {
+	if time.Since(t.listed) < relistEvery {
+		if added, err := t.target.ListAfter(ctx, "", archive.MarkerPrefix, t.newest); err != nil || len(added) == 0 {
+			return err
+		}
+	}
+	return t.relist(ctx)
+}
+
+// relist lists the markers before and after the manifests. A backup that begins a period writes its manifest first, and any other
+// backup its marker. So the catalog has the marker of each manifest that it needs, and the next refresh finds what came in between.
+func (t *Tail) relist(ctx context.Context) error {
+	t.listed, t.newest = time.Time{}, ""
+	before, err := t.target.ListAfter(ctx, "", archive.MarkerPrefix, "")
+	if err != nil {
+		return err
+	}
+	for _, f := range archive.Folders(before) {
+		t.newest = max(t.newest, f.Marker())
+	}
+	sizes, err := t.target.ListAfter(ctx, "", archive.ManifestPrefix, "")
+	if err != nil {
+		return err
+	}
+	if names := archive.Moments(sizes); t.catalog == nil || !slices.EqualFunc(names, t.manifests, time.Time.Equal) {
+		if t.catalog, err = t.readNewest(ctx, sizes); err != nil {
+			return err
+		}
+		t.manifests = names
+	}
+	if t.catalog.Sizes, err = t.target.ListAfter(ctx, "", archive.MarkerPrefix, ""); err != nil {
+		return err
+	}
+	chains := t.catalog.Chains()
+	t.last, t.listed = chains[len(chains)-1], time.Now()
+	t.base = t.last.Base.Manifest
+	return nil
+}
+
+// readNewest returns a catalog that has the last chain.
+func (t *Tail) readNewest(ctx context.Context, sizes map[string]int64) (*archive.Catalog, error) {
+	for _, near := range []time.Time{time.Now(), {}} {
+		c, err := archive.ReadManifests(ctx, t.target, t.Common, sizes, near)
+		if err != nil {
+			return nil, err
+		}
+		for _, info := range slices.Backward(c.Backups) {
+			if info.Manifest == nil && info.State == archive.Unreadable { // it may begin a newer period
+				return nil, info.Err
+			}
+			if info.Manifest != nil && info.Manifest.Folder != "" {
+				info.Manifest.Files, c.Backups = nil, []*archive.Info{info}
+				return c, nil
+			}
+		}
+	}
+	return nil, fmt.Errorf("%s %w: run 'kring backup TARGET --continuous' at the source, and wait for its first backup", t.target, ErrNotContinuous)
+}
+
+// path returns the folders from one on, up to the end of its period.
+func (t *Tail) path(id string) (path []archive.Stretch) {
+	follows := t.catalog.Successors()
+	for f, ok := follows[id]; ok && len(path) < len(follows); f, ok = follows[id] { // wrong markers may form a circle
+		path, id = append(path, archive.Stretch{Folder: id, Count: f.After}), f.ID
+	}
+	return append(path, archive.Stretch{Folder: id, Count: -1})
+}
+
+func (t *Tail) leadsToEnd(path []archive.Stretch) bool {
+	return slices.ContainsFunc(path, func(s archive.Stretch) bool { return s.Folder == t.last.Base.Manifest.Folder }) ||
+		slices.ContainsFunc(t.path(t.last.Base.Manifest.Folder), func(s archive.Stretch) bool { return s.Folder == path[0].Folder })
+}
+
+// onPath reports whether a path counts all segments up to a place.
+func onPath(path []archive.Stretch, p *Place) bool {
+	return slices.ContainsFunc(path, func(s archive.Stretch) bool {
+		return s.Folder == p.GetFolder() && (s.Count < 0 || int(p.GetSegments()) <= s.Count)
+	})
+}
+
+// Reading is the state of a reader's keys.
+type Reading struct {
+	Cluster  string
+	Applied  *Place    // they have all changes up to this cut
+	Applying *Place    // they may have changes up to this cut; nil: none after Applied
+	Moment   time.Time // of Applied
+}
+
+// End says how far a reader has come, when no further cut can be read.
+type End struct {
+	Until   time.Time // the state of the last cut has lasted until then; zero: not known
+	Problem error     // a damaged or missing segment hides later moments; nil: there are none
+	// Beyond says that the continuous backup has continued after the last cut, so Step.ReadOnly of that cut may no longer hold.
+	Beyond bool
+}
+
+// Follow passes all changes after a state to visit, in order. It passes only those of cuts that are complete in the target. Its memory
+// does not depend on their number. Unless it returns an error, the reader then has the state of one cut.
+func (t *Tail) Follow(ctx context.Context, from Reading, visit func(*Step) error) (End, error) {
+	if err := t.refresh(ctx); err != nil {
+		return End{}, err
+	}
+	end, err := t.follow(ctx, from, visit)
+	if end.Problem != nil || errors.Is(err, ErrGap) { // pruning or a new backup may explain it
+		t.listed = time.Time{}
+	}
+	return end, err
+}
+
+func (t *Tail) follow(ctx context.Context, from Reading, visit func(*Step) error) (End, error) {
+	path := t.path(from.Applied.GetFolder())
+	switch {
+	case t.last.Base.Cluster != from.Cluster:
+		return End{}, fmt.Errorf("%w: cluster %s has taken over the target", ErrGap, t.last.Base.Cluster)
+	case !t.leadsToEnd(path):
+		return End{}, fmt.Errorf("%w: it has begun again with a backup, or pruning has deleted the next segments", ErrGap)
+	case !onPath(path, from.Applied) || !onPath(path, cmp.Or(from.Applying, from.Applied)):
+		return End{}, fmt.Errorf("%w: a second process has continued it from an earlier moment", ErrGap)
+	}
+	s := &stepper{Tail: t, visit: visit, through: from.Applying, atCut: from.Applying == nil, place: from.Applied}
+	end, err := s.run(ctx, path, int(from.Applied.GetSegments()))
+	beyond := end != archive.Stretch{Folder: s.place.GetFolder(), Count: int(s.place.GetSegments())}
+	switch {
+	case err != nil && !errors.Is(err, archive.ErrDamaged):
+		return End{}, err
+	case !s.atCut, err != nil && archive.StateOf(t.base.Moment, t.base.Source).After(archive.Latest(from.Moment, s.moment)):
+		return End{}, fmt.Errorf("%w: %w", ErrGap, cmp.Or(err, errors.New("segments have disappeared")))
+	case err != nil || s.steps > 0:
+		return End{Problem: err, Beyond: beyond}, nil //nolint:nilerr // the reader has a whole cut, so damage after it is no failure
+	}
+	until, err := archive.ReadPulse(ctx, t.target, end)
+	return End{Until: until, Beyond: beyond}, err
+}
