@@ -165,6 +165,7 @@ linters:
             - github.com/kringdb/kring/coordinator/state$
             - github.com/kringdb/kring/coordinator/plan$
             - github.com/kringdb/kring/coordinator/internal/slow$
+            - github.com/kringdb/kring/internal/role$
             - github.com/kringdb/kring/internal/wording$
           deny: *decides
         coordinator-slow-is-pure:

@@ -51,6 +51,9 @@ func (l *leader) adopt(ctx context.Context, now time.Time, restored *kringv1.Coo
 	if err := l.adoptAccess(found); err != nil {
 		return err
 	}
+	if err := l.noteDoubt(found); err != nil {
+		return err
+	}
 	cmd, err := found.Command(uint16(restored.GetRestores()), l.consensus.LastIndex())
 	if err != nil {
 		return err
@@ -61,6 +64,21 @@ func (l *leader) adopt(ctx context.Context, now time.Time, restored *kringv1.Coo
 		l.cfg.Logger.Warn("restored: took over what the nodes follow", "nodes", len(cmd.GetMembers()), "partitions", len(cmd.GetPartitions()),
 			"answered", len(found.Answered), "without", strings.Join(restored.GetAcceptedMissing(), ","))
 	}
+	return err
+}
+
+// noteDoubt asks the operator to check settings of unknown age. The status shows the event as a warning.
+func (l *leader) noteDoubt(f *adopt.Finding) error {
+	if f.Doubt == "" {
+		return nil
+	}
+	l.cfg.Logger.Warn(f.Doubt)
+	if f.Table.Settings.Level < ring.ConcernLevel {
+		return nil
+	}
+	_, err := l.propose("note_events", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteEvents{
+		NoteEvents: &kringv1.NoteEventsCommand{Events: []*kringv1.Event{{Type: kringv1.Event_TYPE_SETTINGS, Text: f.Doubt}}},
+	}})
 	return err
 }
 

@@ -45,6 +45,10 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 	if c.mapFeed.table().Settings.Level < ring.StreamTargetLevel { // older coordinators keep one note for all continuous backups
 		req.StreamTarget, req.ReadOnlyFence = nil, 0
 	}
+	req.NewestLevel = notedLevel(c.mapFeed.table(), req.GetNewestLevel())
+	if r := req.GetRestore(); r != nil {
+		r.Inherited = false
+	}
 	level := uint32(ring.BackupLevel)
 	if req.GetStreamUnixMillis() != 0 || req.GetForgetStream() {
 		level = ring.StreamLevel

@@ -68,6 +68,8 @@ type Config struct {
 	// BootstrapLevel is the highest cluster level at which a new cluster forms. It forms at a lower one if a founder does
 	// not support this one. Members that do not support the level are refused afterwards.
 	BootstrapLevel uint32
+	// BootstrapReadOnly makes a new cluster form read-only, so that no client writes into a future standby. It needs ring.FenceLevel.
+	BootstrapReadOnly bool
 	// BootstrapWait is how long coordinators with empty disks wait for nodes of an existing cluster before they found a new
 	// one. They found it earlier if BootstrapNodes new nodes are there, and never beside a node of an existing cluster.
 	BootstrapWait time.Duration
@@ -191,6 +193,9 @@ func (c *Config) validateCluster() error {
 	if c.GroupSize != 0 && (c.GroupSize < c.Replicas || c.GroupSize > ring.MaxGroupSize || c.BootstrapLevel < ring.GroupLevel) {
 		bad("group-size is %d: write 0, or %d (the number of replicas) to %d; groups need a bootstrap-level of at least %d", c.GroupSize, c.Replicas,
 			ring.MaxGroupSize, ring.GroupLevel)
+	}
+	if c.BootstrapReadOnly && c.BootstrapLevel < ring.FenceLevel {
+		bad("bootstrap-read-only needs a bootstrap-level of at least %d", ring.FenceLevel)
 	}
 	if c.BootstrapLevel > ring.NewestLevel {
 		bad("bootstrap-level is %d: write 0 to %d", c.BootstrapLevel, ring.NewestLevel)

@@ -2,22 +2,12 @@ package coordinator
 
 import (
 	"context"
-	"slices"
-	"time"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
-)
-
-const (
-	// spreadPatience is how long the answer waits for the nodes to report a new partition map. A node that is slower is
-	// about to be declared down.
-	spreadPatience = 2 * time.Second
-	spreadEvery    = 20 * time.Millisecond
 )
 
 func (s server) SetDefaultTTL(ctx context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
@@ -39,14 +29,8 @@ func (c *Coordinator) setDefaultTTL(ctx context.Context, req *kringv1.SetDefault
 		return nil, err
 	}
 	t := c.mapFeed.table()
-	lags := func(m ring.Member) bool {
-		b, ok := c.beats.node(&m)
-		return ok && m.State != ring.MemberDown && b.tableVersion < t.Version
-	}
-	ctx, cancel := context.WithTimeout(ctx, spreadPatience)
-	defer cancel()
-	for ctx.Err() == nil && slices.ContainsFunc(t.Members, lags) {
-		backoff.Pause(ctx, spreadEvery)
+	if err := c.beats.awaitNodes(ctx, c.mapFeed.table); err != nil {
+		return nil, err
 	}
 	return &kringv1.SetDefaultTTLResponse{Rules: ringpb.FromDefaultTTLs(t.Settings.DefaultTTLs)}, nil
 }

@@ -48,6 +48,7 @@ func (s fenceServer) noteStandby(_ context.Context, req *kringv1.NoteStandbyRequ
 	if p := req.GetProgress(); proto.Size(p) > maxProgressBytes || len(p.GetTarget()) > ring.MaxTargetNameBytes {
 		return nil, kverr.New(kverr.BadRequest, "the progress of the standby is too long")
 	}
+	req.NewestLevel = notedLevel(s.c.mapFeed.table(), req.GetNewestLevel())
 	return s.decide("note_standby", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_NoteStandby{NoteStandby: req}})
 }
 
@@ -71,6 +72,28 @@ func (s fenceServer) decide(name string, cmd *kringv1.CoordinatorCommand) (*krin
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return role.StateOf(m.state.Table, m.state.Standby, m.state.Access), nil
+}
+
+// closeNewCluster obeys Config.BootstrapReadOnly, and reports whether the cluster may form. No write can be in flight yet.
+func (l *leader) closeNewCluster() (bool, error) {
+	if !l.cfg.BootstrapReadOnly {
+		return true, nil
+	}
+	if l.mapFeed.table().Settings.Level < ring.FenceLevel {
+		l.setWaiting("an upgrade: the cluster must form read-only, and a member runs a release that cannot")
+		return false, nil
+	}
+	for _, mode := range []ring.FenceMode{ring.FenceClosing, ring.FenceReadOnly} {
+		settings, _ := l.machine.fence()
+		if settings.Fence.Mode == ring.FenceReadOnly {
+			break
+		}
+		req := &kringv1.ChangeFenceRequest{Number: settings.Fence.Number, Next: &kringv1.Fence{Mode: kringv1.Fence_Mode(mode)}}
+		if _, err := l.propose("change_fence", &kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_ChangeFence{ChangeFence: req}}); err != nil {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // fence returns the settings, and the note of a standby, which must not be modified.

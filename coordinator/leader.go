@@ -231,6 +231,9 @@ func (l *leader) form(now time.Time) error {
 	if err := l.raiseToFounders(t, now); err != nil {
 		return err
 	}
+	if ready, err := l.closeNewCluster(); !ready {
+		return err
+	}
 	settings := l.mapFeed.table().Settings
 	if settings.Level >= ring.GroupLevel {
 		settings.GroupSize = l.cfg.GroupSize

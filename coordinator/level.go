@@ -11,13 +11,14 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
 // raiseLevel raises the cluster level for an operator. It runs only on the leader.
-func (c *Coordinator) raiseLevel(_ context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
+func (c *Coordinator) raiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
@@ -40,6 +41,9 @@ func (c *Coordinator) raiseLevel(_ context.Context, req *kringv1.RaiseLevelReque
 			return nil, err
 		}
 		c.cfg.Logger.Info("raised the cluster level", "from", t.Settings.Level, "to", to)
+	}
+	if err := c.beats.awaitNodes(ctx, c.mapFeed.table); err != nil {
+		return nil, err
 	}
 	return &kringv1.RaiseLevelResponse{Level: c.level(c.mapFeed.table(), time.Now())}, nil
 }
@@ -166,4 +170,13 @@ func roleText(r kringv1.HeartbeatRole) string {
 		return gossip.RoleGateway.String()
 	}
 	return gossip.RoleNode.String()
+}
+
+// notedLevel returns what the coordinators note of the newest level that an applier or a continuous backup reports. Older releases
+// report none.
+func notedLevel(t *ring.Table, reported uint32) uint32 {
+	if t.Settings.Level < role.AgeLevel {
+		return 0
+	}
+	return max(reported, role.AgeLevel-1)
 }

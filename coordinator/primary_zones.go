@@ -16,7 +16,7 @@ func (s server) SetPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZone
 }
 
 // setPrimaryZones decides in which zones primaries should be. The planner then moves them. It runs only on the leader.
-func (c *Coordinator) setPrimaryZones(_ context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
+func (c *Coordinator) setPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
@@ -29,6 +29,9 @@ func (c *Coordinator) setPrimaryZones(_ context.Context, req *kringv1.SetPrimary
 		return nil, err
 	}
 	if _, err := c.proposeRepeatable("set_primary_zones", state.SetPrimaryZones(req.GetZones())); err != nil {
+		return nil, err
+	}
+	if err := c.beats.awaitNodes(ctx, c.mapFeed.table); err != nil {
 		return nil, err
 	}
 	return &kringv1.SetPrimaryZonesResponse{TableVersion: c.mapFeed.table().Version}, nil

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -40,7 +41,7 @@ func (c *Coordinator) recoverPartitions(_ context.Context, req *kringv1.RecoverP
 		places = append(places, i)
 		cmd.Items = append(cmd.Items, &kringv1.RecoverPartitionsCommand_Item{
 			Partition: item.GetPartition(), ExpectedEpoch: item.GetExpectedEpoch(), Chosen: item.GetChosen(),
-			HighestKnownSeq: item.GetHighestKnownSeq(),
+			HighestKnownSeq: role.LossyAbove(t.Partitions[item.GetPartition()].SeqFloor, item.GetHighestKnownSeq()),
 		})
 	}
 	if len(places) == 0 {

@@ -19,7 +19,9 @@ package ring
 //	   nodes open links on demand, and answer near reads; a cluster can be read-only, or a standby
 //	10 a standby keeps its record among its keys, and the list of tokens says which ones came from its source;
 //	   coordinators keep the near reads of nodes and a pause of the balance; a zone that an operator sets keeps the node's machine
-const NewestLevel = 10
+//	11 the settings have a revision; coordinators note the release of the applier and of each continuous backup, and which notes of
+//	   restores come from their backup
+const NewestLevel = 11
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5

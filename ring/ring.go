@@ -162,6 +162,8 @@ type Settings struct {
 	PrimaryZones PrimaryZones
 	GroupSize    uint32 // each partition stays within one group of at least so many nodes; 0: there are no groups
 	Fence        Fence
+	// Revision rises with each change of Replicas, MinInSync, DefaultTTLs or GroupSize, from cluster level 11 on. 0: their age is not known.
+	Revision uint64
 }
 
 // Table is the partition map: everything that is needed to route a request. A published *Table is never modified.

@@ -72,6 +72,7 @@ func (r *round) cliBackups() {
 	var listed struct{ Backups []struct{ Moment string } }
 	r.decode(r.offline("backup list", dir, "-o", "json"), &listed)
 	r.true(len(listed.Backups) >= 2, "the target has %v", listed)
+	r.contains(r.offline("backup release", dir, listed.Backups[0].Moment), "does not hold")
 	r.cli("backup delete", dir, listed.Backups[len(listed.Backups)-1].Moment)
 	r.cli("backup prune", dir, "--keep", "1")
 }

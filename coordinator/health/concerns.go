@@ -58,6 +58,8 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	l.addPause(in)
 	l.addOutgrown(in.State.Table)
 	l.addStoppedBackups(in)
+	l.addOldJobs(in)
+	l.addUnsureSettings(in)
 	l.addFence(in)
 	l.adaptToFence(in)
 	for _, c := range in.Clashes {

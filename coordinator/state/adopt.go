@@ -33,6 +33,7 @@ func (s *State) adopt(index uint64, now int64, c *kringv1.AdoptCommand) error {
 	before := s.Table
 	s.Table, s.private = next, true
 	s.doubtStandby()
+	s.doubtRestores()
 	s.noteCopiedTokens()
 	s.MemberSince = SinceThen(before, next, s.MemberSince, now)
 	s.PartitionChanged, s.PartitionShort = make([]int64, len(next.Partitions)), make([]int64, len(next.Partitions))

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -52,6 +53,17 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 	return nil
 }
 
+// doubtRestores marks the notes of restores that come from the coordinators' backup.
+func (s *State) doubtRestores() {
+	if s.Table.Settings.Level < role.AgeLevel {
+		return
+	}
+	s.Backups = proto.CloneOf(s.Backups)
+	for _, r := range s.Backups.GetRestores() {
+		r.Inherited = true
+	}
+}
+
 // Streams returns a note for each continuous backup that the cluster expects. The notes must not be modified.
 func Streams(notes *kringv1.BackupNotes) []*kringv1.StreamNote {
 	if len(notes.GetStreams()) == 0 && notes.GetStreamUnixMillis() != 0 {
@@ -66,7 +78,7 @@ func noteContinuous(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupR
 	own := slices.IndexFunc(old, func(n *kringv1.StreamNote) bool { return proto.Equal(n.GetTarget(), target) })
 	reports := c.GetStreamUnixMillis() > 0 && !c.GetForgetStream()
 	for i, n := range old {
-		saved, fence := n.GetSavedUnixMillis(), n.GetReadOnlyFence()
+		saved, fence, level := n.GetSavedUnixMillis(), n.GetReadOnlyFence(), n.GetNewestLevel()
 		switch {
 		case c.GetForgetStream() && (n.GetTarget().GetName() == target.GetName() || target == nil && own < 0):
 			continue
@@ -74,13 +86,14 @@ func noteContinuous(old []*kringv1.StreamNote, now int64, c *kringv1.NoteBackupR
 			// The continuous backup has probably named no target before its upgrade. If another one still names none, its note returns.
 			continue
 		case reports && i == own:
-			saved, fence = max(saved, c.GetStreamUnixMillis()), max(fence, c.GetReadOnlyFence())
+			saved, fence, level = max(saved, c.GetStreamUnixMillis()), max(fence, c.GetReadOnlyFence()), c.GetNewestLevel()
 		}
-		next = append(next, &kringv1.StreamNote{Target: n.GetTarget(), SavedUnixMillis: min(saved, now), ReadOnlyFence: fence})
+		next = append(next, &kringv1.StreamNote{Target: n.GetTarget(), SavedUnixMillis: min(saved, now), ReadOnlyFence: fence, NewestLevel: level})
 	}
 	if reports && own < 0 {
 		next = append(next, &kringv1.StreamNote{
 			Target: proto.CloneOf(target), SavedUnixMillis: min(c.GetStreamUnixMillis(), now), ReadOnlyFence: c.GetReadOnlyFence(),
+			NewestLevel: c.GetNewestLevel(),
 		})
 	}
 	if len(next) > maxContinuousNotes {

@@ -77,6 +77,7 @@ func (s *State) noteStandby(now int64, c *kringv1.NoteStandbyRequest) {
 		next.CurrentUnixMillis = min(moment, now) // a moment in the future would hide a stopped source
 	}
 	next.Progress, next.NotedUnixMillis, next.Lost = proto.CloneOf(p), now, next.GetLost() && !c.GetBeginsLoad()
+	next.ApplierLevel = c.GetNewestLevel()
 }
 
 // nextStandbyNote replaces the note by a copy, and returns that for changes.

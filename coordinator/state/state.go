@@ -71,7 +71,7 @@ func New() *State {
 // Apply executes the command at a log index. If this release does not know the command, Apply changes nothing and
 // returns known as false. The caller must then stop: otherwise this coordinator's state would differ from the others'.
 func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, known bool) {
-	now := cmd.GetUnixMillis()
+	now, before, restored := cmd.GetUnixMillis(), s.Table.Settings, s.Restored != nil
 	s.noting = noting{index: index, millis: now, keeps: cmd.GetKeepsEvents()}
 	switch c := cmd.GetCommand().(type) {
 	case *kringv1.CoordinatorCommand_Mint:
@@ -127,6 +127,7 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 	default:
 		return Result{}, false
 	}
+	s.revise(index, before, restored)
 	r.Version = s.Table.Version
 	return r, true
 }

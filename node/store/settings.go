@@ -19,15 +19,16 @@ import (
 // Format 2 adds the cluster level. It is written only from level 1 on, because releases without levels cannot read it.
 // A cluster with a level refuses those releases anyway. Format 3 adds the default TTLs, and is written only if there are
 // some. Format 4 also has the size of groups, and is written only if there are groups. Format 5 also has the fence, and is
-// written only if that was ever closed.
+// written only if that was ever closed. Format 6 also has the revision, and is written only if there is one.
 const (
-	settingsFile         = "SETTINGS"
-	settingsFormat       = "kring-settings 1"
-	settingsFormatLevel  = "kring-settings 2"
-	settingsFormatTTLs   = "kring-settings 3"
-	settingsFormatGroups = "kring-settings 4"
-	settingsFormatFence  = "kring-settings 5"
-	fenceLayout          = "%d %d %d %t"
+	settingsFile           = "SETTINGS"
+	settingsFormat         = "kring-settings 1"
+	settingsFormatLevel    = "kring-settings 2"
+	settingsFormatTTLs     = "kring-settings 3"
+	settingsFormatGroups   = "kring-settings 4"
+	settingsFormatFence    = "kring-settings 5"
+	settingsFormatRevision = "kring-settings 6"
+	fenceLayout            = "%d %d %d %t"
 )
 
 func encodeSettings(s ring.Settings) []byte {
@@ -43,9 +44,12 @@ func encodeSettings(s ring.Settings) []byte {
 	}
 	fields = append(fields, textField{"level", number(s.Level)})
 	ttls := textField{"default_ttls", hex.EncodeToString([]byte(s.DefaultTTLs))}
-	switch f := s.Fence; {
-	case f != ring.Fence{}:
-		fence := textField{"fence", fmt.Sprintf(fenceLayout, f.Number, f.Holder, f.Mode, f.Promoted)}
+	fence := textField{"fence", fmt.Sprintf(fenceLayout, s.Fence.Number, s.Fence.Holder, s.Fence.Mode, s.Fence.Promoted)}
+	switch {
+	case s.Revision != 0:
+		revision := textField{"revision", strconv.FormatUint(s.Revision, 10)}
+		return encodeText(settingsFormatRevision, append(fields, textField{"group_size", number(s.GroupSize)}, revision, fence, ttls)...)
+	case s.Fence != ring.Fence{}:
 		return encodeText(settingsFormatFence, append(fields, textField{"group_size", number(s.GroupSize)}, fence, ttls)...)
 	case s.GroupSize != 0:
 		return encodeText(settingsFormatGroups, append(fields, textField{"group_size", number(s.GroupSize)}, ttls)...)
@@ -71,11 +75,20 @@ func decodeSettings(b []byte) (s ring.Settings, err error) {
 	if bytes.HasPrefix(b, []byte(settingsFormatFence+"\n")) {
 		format, names, numbers = settingsFormatFence, append(names, "level", "group_size", "fence", "default_ttls"), append(numbers, &s.Level, &s.GroupSize)
 	}
+	if bytes.HasPrefix(b, []byte(settingsFormatRevision+"\n")) {
+		format, numbers = settingsFormatRevision, append(numbers, &s.Level, &s.GroupSize)
+		names = append(names, "level", "group_size", "revision", "fence", "default_ttls")
+	}
 	values, err := decodeText(b, format, names...)
 	if err != nil {
 		return ring.Settings{}, err
 	}
-	if f := &s.Fence; format == settingsFormatFence {
+	if format == settingsFormatRevision {
+		if s.Revision, err = strconv.ParseUint(values[len(values)-3], 10, 64); err != nil {
+			return ring.Settings{}, err
+		}
+	}
+	if f := &s.Fence; format == settingsFormatFence || format == settingsFormatRevision {
 		if _, err := fmt.Sscanf(values[len(values)-2], fenceLayout, &f.Number, &f.Holder, &f.Mode, &f.Promoted); err != nil {
 			return ring.Settings{}, err
 		}

@@ -72,6 +72,9 @@ const StreamStopped Kind = "stream_stopped"
 // ReadOnly is a warning: an operator has stopped the writes.
 const ReadOnly Kind = "read_only"
 
+// SettingsUnsure is a warning: restored coordinators could not tell which settings were the newest.
+const SettingsUnsure Kind = "settings_unsure"
+
 // StandbyBehind makes a standby degraded: it could not take over with the source's recent keys.
 const StandbyBehind Kind = "standby_behind"
 
@@ -79,7 +82,7 @@ var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
 		StandbyBehind}
 	warnings = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
-		HotPartition, LargePartition, FewPartitions, BalancePaused, ReadOnly}
+		HotPartition, LargePartition, FewPartitions, BalancePaused, ReadOnly, SettingsUnsure}
 )
 
 // Kinds returns all kinds of this release.

@@ -93,7 +93,7 @@ func FromSettings(s ring.Settings) *kringv1.Settings {
 	return &kringv1.Settings{
 		ClusterId: s.ClusterID, Partitions: s.Partitions, Replicas: s.Replicas, MinInSync: s.MinInSync, Level: s.Level,
 		DefaultTtls: FromDefaultTTLs(s.DefaultTTLs), PrimaryZones: string(s.PrimaryZones), GroupSize: s.GroupSize,
-		Fence: FromFence(s.Fence),
+		Fence: FromFence(s.Fence), Revision: s.Revision,
 	}
 }
 
@@ -102,7 +102,7 @@ func ToSettings(s *kringv1.Settings) ring.Settings {
 	return ring.Settings{
 		ClusterID: s.GetClusterId(), Partitions: s.GetPartitions(), Replicas: s.GetReplicas(), MinInSync: s.GetMinInSync(),
 		Level: s.GetLevel(), DefaultTTLs: ToDefaultTTLs(s.GetDefaultTtls()), PrimaryZones: ring.PrimaryZones(s.GetPrimaryZones()),
-		GroupSize: s.GetGroupSize(), Fence: ToFence(s.GetFence()),
+		GroupSize: s.GetGroupSize(), Fence: ToFence(s.GetFence()), Revision: s.GetRevision(),
 	}
 }
 

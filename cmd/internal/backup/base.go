@@ -59,6 +59,9 @@ func (r *taker) resume(ctx context.Context, c *archive.Catalog, at *kringv1.Back
 	if err != nil && ctx.Err() == nil {
 		err = obstacle{err}
 	}
+	if m != nil { // an interrupted run has found these, whether or not its files are of use
+		r.losses = append(r.losses, slices.DeleteFunc(m.Losses, func(l archive.Loss) bool { return !l.After.IsZero() })...)
+	}
 	if err != nil || m == nil || r.Full && m.Increments > 0 {
 		return nil, err
 	}

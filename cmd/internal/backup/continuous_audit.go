@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
 )
 
 const (
@@ -145,5 +146,7 @@ func (s *continuous) reportLoop(ctx context.Context) error {
 }
 
 func (s *continuous) report(ctx context.Context, saved int64, fence uint64) (*kringv1.BackupNotes, error) {
-	return archive.NoteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{StreamUnixMillis: saved, StreamTarget: s.named, ReadOnlyFence: fence})()
+	return archive.NoteOnce(ctx, s.cluster, &kringv1.NoteBackupRequest{
+		StreamUnixMillis: saved, StreamTarget: s.named, ReadOnlyFence: fence, NewestLevel: ring.NewestLevel,
+	})()
 }

@@ -228,7 +228,8 @@ func TestPeriodEnds(t *testing.T) {
 			moments := s.seconds(2)
 			s.requireMoments(moments)
 			periods := s.periods(true)
-			require.Equal(t, readback.Period{From: s.base.Moment, To: moments[1], State: archive.Complete}, periods[len(periods)-1])
+			loss := map[string]string{"override": archive.Recovery, "disks set back": archive.Rollback, "disks set back, and longer logs": archive.Rollback}[name]
+			require.Equal(t, readback.Period{From: s.base.Moment, To: moments[1], State: archive.Complete, Follows: loss}, periods[len(periods)-1])
 		})
 	}
 }

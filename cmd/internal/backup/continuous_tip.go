@@ -36,14 +36,14 @@ func newTip(base *archive.Manifest) *tip {
 
 // readTip returns the tip after all segments of a chain.
 func readTip(ctx context.Context, c *archive.Catalog, ch archive.Chain) (*tip, error) {
-	positions, last, err := c.PositionsAfter(ctx, ch, archive.SegmentName{})
+	cut, err := c.CutAfter(ctx, ch, archive.SegmentName{})
 	if err != nil {
 		return nil, err
 	}
 	t := newTip(ch.Base.Manifest)
-	t.positions = positions
-	if last != (archive.SegmentName{}) {
-		t.pass(last)
+	t.positions = cut.Positions
+	if cut.Last != (archive.SegmentName{}) {
+		t.pass(cut.Last)
 	}
 	return t, nil
 }

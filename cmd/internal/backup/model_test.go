@@ -12,6 +12,7 @@ import (
 	"sync"
 
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -172,6 +173,14 @@ func (m *model) snapshot() disks {
 func (m *model) setBack(d disks) {
 	m.logs, m.notes, m.newest, m.epoch = cloneLogs(d.logs), maps.Clone(d.notes), d.newest, d.epoch
 	m.restart()
+}
+
+// recover is kring recover --accept-empty for a partition.
+func (m *model) recover(partition int) {
+	l := &m.logs[partition]
+	*l = modelLog{floor: role.LossyAbove(l.floor, l.last()) + ring.OverrideGap}
+	l.trim = l.floor
+	m.failOver()
 }
 
 func (m *model) restart() {

@@ -23,7 +23,8 @@ import (
 // site is a cluster in a world. Its key "site" has its ID, so that restored keys show whose they are.
 type site struct {
 	*model
-	wrote []int64 // when keys have changed
+	wrote     []int64 // when keys have changed
+	recovered bool
 }
 
 // shelf is a target in a world, with what its operator may expect of it.
@@ -36,6 +37,8 @@ type shelf struct {
 	promised map[int64]bool // moments that must restore exactly
 	heir     *site          // has restored all keys, and the owner has provably saved nothing since; nil: none
 	maybe    bool           // a failed command of the owner may have saved something since
+	held     []int64        // the last moments before losses; they must restore whatever the retention says
+	lost     bool           // the owner has lost keys since its last backup
 }
 
 // world has two clusters and two targets with one clock. Unlike a history, it has no faults of the clusters. So it knows
@@ -52,6 +55,7 @@ type world struct {
 // TestEveryPromisedMomentRestores mixes streams, many plain backups, every rule of retention, idle times, two targets,
 // rehearsals in a second cluster, full targets and interruptions. Each moment that is listed or promised restores exactly. A
 // restore warns of every gap. A target changes its owner only if the old one has saved nothing since the new one's restore.
+// The last moment before a recovery stays until its release, and no other moment is held.
 func TestEveryPromisedMomentRestores(t *testing.T) {
 	counts := map[string]int{}
 	seeds := []uint64{3214} // a period ends exactly where --keep-within begins
@@ -68,17 +72,21 @@ func TestEveryPromisedMomentRestores(t *testing.T) {
 				w.shelves[i] = &shelf{memory: newMemory(), owner: w.sites[0], promised: map[int64]bool{}}
 			}
 			steps := []func(*shelf){w.streamOn, w.streamOn, w.streamOn, w.streamOn, w.wait, w.wait, w.backUp, w.prune, w.rehearse, w.intrude}
+			if seed%2 == 1 {
+				steps = append(steps, w.lose, w.release)
+			}
 			for range 24 {
 				steps[w.random.IntN(len(steps))](w.shelves[w.random.IntN(5)/4])
 			}
 			for _, s := range w.shelves {
 				w.check(s)
+				w.checkHeld(s, seed%2 == 1)
 			}
 		})
 	}
 	t.Log(counts)
 	if *seedCount > 40 {
-		for _, risk := range []string{"promised", "listed", "gap", "dropped", "refused", "inherited", "full", "early"} {
+		for _, risk := range []string{"promised", "listed", "gap", "dropped", "refused", "inherited", "full", "early", "held", "released"} {
 			require.Positive(t, counts[risk], "the worlds must not avoid the risk %q", risk)
 		}
 	}
@@ -168,7 +176,7 @@ func (w *world) take(s *shelf, keep Retention, take func() (*Taken, error)) erro
 	return w.retaining(s, keep, func() error {
 		taken, err := take()
 		if taken != nil {
-			s.promised[taken.Moment.UnixMilli()], s.heir = true, nil
+			s.promised[taken.Moment.UnixMilli()], s.heir, s.lost = true, nil, false
 		}
 		return err
 	})
@@ -226,6 +234,12 @@ func (w *world) steps(s *shelf) (err error) {
 		o.segmentBytes, s.streams, s.pending = 20, c, nil
 		if s.stream, err = openContinuous(ctx, &cutting{site: c, w: w, s: s}, s, o); err != nil {
 			return err
+		}
+		if c.recovered && s.stream.begun() { // the period may have ended
+			_, err := s.stream.step(ctx, false)
+			if err := s.stream.endPeriod(err); err != nil {
+				return err
+			}
 		}
 	}
 	for range 3 {
@@ -291,6 +305,62 @@ func (w *world) cutBackup(s *shelf) error {
 	})
 }
 
+// lose empties a partition of a target's owner.
+func (w *world) lose(s *shelf) {
+	c := s.owner
+	for _, own := range w.shelves {
+		if own.owner != c {
+			continue
+		}
+		own.stream = nil
+		catalog, err := archive.ReadCatalog(w.t.Context(), own, quiet, time.Time{})
+		require.NoError(w.t, err)
+		if catalog.Last() == nil || own.lost {
+			continue
+		}
+		newest, err := catalog.Locate(w.t.Context(), time.Time{}, quiet)
+		require.NoError(w.t, err)
+		own.held, own.lost = append(own.held, newest.Moment.UnixMilli()), true
+	}
+	c.recover(w.random.IntN(len(c.logs)))
+	c.recovered = true
+	c.put("site", c.id)
+	w.write(c)
+}
+
+// release releases the losses that a backup has found. Pruning must then leave no more than the last backup and the last chain.
+func (w *world) release(s *shelf) {
+	w.checkHeld(s, true)
+	losses, err := readback.Held(w.t.Context(), s, quiet)
+	require.NoError(w.t, err)
+	if len(losses) == 0 {
+		return
+	}
+	for _, l := range losses {
+		_, err := Release(w.t.Context(), s, quiet, l.Before)
+		require.NoError(w.t, err)
+		s.held = slices.DeleteFunc(s.held, func(moment int64) bool { return moment == l.Before.UnixMilli() })
+	}
+	require.NoError(w.t, w.retaining(s, Retention{Last: 1}, func() error {
+		pruned, err := Prune(w.t.Context(), s.owner, s, quiet, Retention{Last: 1}, false)
+		require.LessOrEqual(w.t, pruned.Kept, 2)
+		return err
+	}))
+	w.counts["released"]++
+}
+
+func (w *world) checkHeld(s *shelf, lossy bool) {
+	for _, at := range s.held {
+		moment, _, err := w.restore(s, at)
+		require.NoError(w.t, err)
+		require.Equal(w.t, at, moment, "the last moment before a loss")
+		w.counts["held"]++
+	}
+	losses, err := readback.Held(w.t.Context(), s, quiet)
+	require.NoError(w.t, err)
+	require.True(w.t, lossy || len(losses) == 0, "a healthy cluster has the losses %v", losses)
+}
+
 func (w *world) other(c *site) *site { return w.sites[1-slices.Index(w.sites[:], c)] }
 
 // rehearse restores all keys into the other cluster. Its keys do not matter, so an empty model with its ID stands in for it.
@@ -310,7 +380,7 @@ func (w *world) rehearse(s *shelf) {
 
 // intrude runs the other cluster's backup into the target.
 func (w *world) intrude(s *shelf) {
-	if len(s.promised) == 0 {
+	if len(s.promised) == 0 || s.lost {
 		return
 	}
 	c, o := w.other(s.owner), taking()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 var (
@@ -35,14 +36,18 @@ type history struct {
 
 	stream *continuous // nil: none runs
 	saved  []time.Time // moments that a stream has reported as saved
+
+	healthy bool                            // its cluster never loses a write
+	held    map[time.Time]map[string]string // the keys of the last moments before losses, until their release
 }
 
 // TestExitZeroMeansTheKeys checks the two promises of the package. If Take returns no error, its backup restores to the
 // cluster's keys at its moment. If Restore returns no error, the range has the backup's keys. If a stream has saved a
-// moment, that moment restores to the cluster's keys until it is pruned.
+// moment, that moment restores to the cluster's keys until it is pruned. The last moment before a loss is never pruned
+// before its release, and a cluster without losses has no held moment.
 func TestExitZeroMeansTheKeys(t *testing.T) {
 	public, secret := testKeys(t)
-	var increments, restores, streamed int
+	var increments, restores, streamed, held int
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &history{t: t, c: newModel("source", 3, seed), to: newMemory(), take: taking(), common: quiet, keys: map[time.Time]map[string]string{}}
@@ -50,9 +55,11 @@ func TestExitZeroMeansTheKeys(t *testing.T) {
 			if seed%20 == 3 {
 				h.take.PublicKeys, h.common.SecretKeys = public, secret
 			}
+			h.healthy, h.held = seed%5 == 4, map[time.Time]map[string]string{}
 			h.c.churn(60)
 			h.snapshots = []disks{h.c.snapshot()}
 			steps := []func(){h.backUp, h.backUp, h.backUp, h.restore, h.restore, h.prune, h.event, h.event, h.event, h.event, h.event}
+			steps = append(steps, h.lose, h.release)
 			if !h.c.noMarks {
 				steps = append(steps, h.streamOn, h.streamOn, h.streamOn, h.streamOn, h.streamOn)
 			}
@@ -60,6 +67,7 @@ func TestExitZeroMeansTheKeys(t *testing.T) {
 				steps[h.c.random.IntN(len(steps))]()
 			}
 			h.checkTarget()
+			held += h.checkHeld()
 			for _, taken := range h.taken {
 				increments += min(taken.Manifest.Increments, 1)
 			}
@@ -67,6 +75,7 @@ func TestExitZeroMeansTheKeys(t *testing.T) {
 		})
 	}
 	if *seedCount > 10 {
+		require.Positive(t, held)
 		require.Greater(t, min(increments, restores, streamed), int(*seedCount), "the histories must not avoid the risk")
 	}
 }
@@ -97,6 +106,10 @@ func (h *history) fault() {
 		h.snapshots = append(h.snapshots, c.snapshot())
 		c.restart()
 	case 1, 2:
+		if h.healthy {
+			c.restart()
+			return
+		}
 		c.setBack(h.snapshots[max(len(h.snapshots)-1-c.random.IntN(2), 0)])
 		if h.faults == 0 || h.chance(2) {
 			h.overtake()
@@ -295,6 +308,89 @@ func (h *history) moments() []time.Time {
 	c, err := archive.ReadCatalog(h.t.Context(), h.to, quiet, time.Now())
 	require.NoError(h.t, err)
 	return archive.Moments(c.Sizes)
+}
+
+// lose takes a backup, lets the cluster lose a write of it, and takes the next one. In a healthy history, a restore raises the versions
+// instead, which also moves the floors.
+func (h *history) lose() {
+	c, ctx, o := h.c, h.t.Context(), h.take
+	old := c.snapshot()
+	c.put("lost", fmt.Sprint(c.random.Uint32()))
+	before, err := Take(ctx, c, h.to, o)
+	require.NoError(h.t, err)
+	keys, kind := c.values(), archive.Rollback
+	switch how := c.random.IntN(3); {
+	case h.healthy:
+		require.NoError(h.t, readback.RaiseVersions(ctx, c, quiet, c.logs[0].last(), time.Minute))
+		kind = ""
+	case how == 0:
+		c.recover(c.random.IntN(len(c.logs)))
+		kind = archive.Recovery
+	case how == 1 && !c.noMarks: // only the fingerprints show it
+		c.setBack(old)
+		h.overtake()
+	default:
+		c.logs, c.run = old.logs, c.run+1
+	}
+	if kind == archive.Rollback && !c.noMarks && h.chance(2) { // the first run is killed, and the logs are gone before the second
+		c.between = func() {
+			if checkpoint := archive.Checkpoints.Newest(mustListing(h.t, h.to)); checkpoint.Exists && !h.to.immutable {
+				c.arm(0)
+			}
+		}
+		_, err := Take(ctx, c, h.to, o)
+		c.between, c.armed = func() {}, false
+		if err == nil {
+			kind = ""
+		}
+		h.overtake()
+		for i := range c.logs {
+			c.logs[i].trim = c.logs[i].last()
+		}
+	}
+	o.Keep = Retention{Last: 1}
+	after, err := Take(ctx, c, h.to, o)
+	require.NoError(h.t, err)
+	require.Equal(h.t, kind, after.Follows)
+	if !h.healthy {
+		h.held[before.Moment] = keys
+	}
+	h.checkHeld()
+}
+
+func mustListing(t *testing.T, to *memory) map[string]int64 {
+	sizes, err := to.List(t.Context())
+	require.NoError(t, err)
+	return sizes
+}
+
+// release releases all losses. Pruning then frees their backups.
+func (h *history) release() {
+	h.checkHeld()
+	losses, err := readback.Held(h.t.Context(), h.to, quiet)
+	require.NoError(h.t, err)
+	for _, l := range losses {
+		held, err := Release(h.t.Context(), h.to, quiet, l.Before)
+		require.NoError(h.t, err)
+		require.True(h.t, held)
+	}
+	clear(h.held)
+	c, err := archive.ReadCatalog(h.t.Context(), h.to, quiet, time.Time{})
+	require.NoError(h.t, err)
+	used, err := usedBackups(h.t.Context(), c, &kringv1.BackupNotes{ClusterId: h.c.id})
+	require.NoError(h.t, err)
+	require.Empty(h.t, used)
+}
+
+// checkHeld restores the held moments, and returns their number.
+func (h *history) checkHeld() int {
+	for moment, keys := range h.held {
+		require.Equal(h.t, keys, h.read(moment), "the last moment before a loss")
+	}
+	losses, err := readback.Held(h.t.Context(), h.to, quiet)
+	require.NoError(h.t, err)
+	require.False(h.t, h.healthy && len(losses) > 0, "a healthy cluster has the losses %v", losses)
+	return len(h.held)
 }
 
 // checkTarget checks that no later command has harmed a backup.

@@ -38,7 +38,7 @@ type pruner struct {
 	result    Pruned
 }
 
-// Prune deletes the backups that keep does not keep, and the files that no backup needs. It spares the backups of
+// Prune deletes the backups that keep does not keep, and the files that no backup needs. It spares held moments, and the backups of
 // unfinished restores. c may be nil: only the target then says which those are. The result is valid also with an error.
 func Prune(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, keep Retention, dryRun bool) (*Pruned, error) {
 	if keep.KeepsAll() {
@@ -179,8 +179,7 @@ func (p *pruner) spareLastCopies(doomed []*archive.Info) []*archive.Info {
 	})
 }
 
-// spareUsed removes the backups of unfinished restores from doomed. Newer backups may lack the keys that such a restore has
-// not written yet.
+// spareUsed removes the backups of unfinished restores and of held moments from doomed. Newer backups may lack their keys.
 func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Info) (free []*archive.Info, err error) {
 	if len(doomed) == 0 {
 		return nil, nil
@@ -208,7 +207,7 @@ func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Info) (free []
 	return free, nil
 }
 
-// usedBackups says which restore needs the backup of each moment. For the cluster that has answered, its notes decide.
+// usedBackups says which restore or loss needs the backup of each moment. For the cluster that has answered, its notes decide.
 func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupNotes) (map[int64]string, error) {
 	used := make(map[int64]string)
 	for _, pin := range archive.Pins(c.Sizes) {
@@ -229,6 +228,10 @@ func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupN
 			}
 		}
 		used[moment.UnixMilli()] = "a restore of it is not finished. Complete that, or run 'kring restore --abandon'"
+	}
+	for _, l := range c.Held() {
+		used[c.LossRecord().Moment.UnixMilli()] = "it is the newest one that records a held loss: take another backup first"
+		used[l.Backup.UnixMilli()] = fmt.Sprintf("%s. %s", l, l.Advice(c.Target.String()))
 	}
 	return used, nil
 }

@@ -52,6 +52,7 @@ type taker struct {
 	id      string         // of the cluster
 	starts  archive.Starts // at the beginning
 	notes   func() (*kringv1.BackupNotes, error)
+	losses  []archive.Loss // that are held, and that this backup has found
 	deleted int
 }
 
@@ -72,6 +73,9 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	}
 	if err == nil {
 		w.m.Folder, w.m.Source = o.atCut.folderID(), at.GetStandby().GetSourceUnixMillis()
+		err = r.addLosses(ctx, w.m, before)
+	}
+	if err == nil {
 		err = w.finish(ctx, time.UnixMilli(at.GetUnixMillis()), before)
 	}
 	if err != nil {
@@ -83,6 +87,9 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	if all := archive.Moments(before.Sizes); len(all) > 0 && all[len(all)-1].Sub(w.m.Moment) > archive.ClockSlack {
 		o.Say(fmt.Sprintf("an earlier backup is dated %s, after this one: the cluster's clock was wrong then, or is wrong now. "+
 			"'kring backup delete' removes a backup", archive.Stamp(all[len(all)-1])))
+	}
+	for _, l := range w.m.Losses {
+		o.Say(fmt.Sprintf("warning: %s. Pruning keeps that moment, and standbys stop there. %s", l, l.Advice(t.String())))
 	}
 	before.AdjustBarriers(ctx, w.m.Moment, o.Common)
 	err = r.cleanUp(ctx, w)
@@ -150,8 +157,11 @@ func (r *taker) begin(ctx context.Context) (*writer, *archive.Catalog, error) {
 		}
 	}
 	r.starts, w.checkpoint = archive.AskStarts(ctx, r.cluster, r.Common), archive.Checkpoints.Newest(backups.Sizes)
-	w.m, err = r.chooseBase(ctx, backups)
-	return w, backups, err
+	r.losses = backups.Held()
+	if w.m, err = r.chooseBase(ctx, backups); err != nil {
+		return nil, nil, err
+	}
+	return w, backups, r.noteLossEarly(ctx, w, backups)
 }
 
 // makeRoom applies Keep before anything is written, because a full target has no room even for a claim.

@@ -119,6 +119,11 @@ func (w *writer) finish(ctx context.Context, moment time.Time, before *archive.C
 	if !w.m.Moment.After(w.m.After) {
 		w.m.Order = w.m.After.Add(time.Millisecond)
 	}
+	for i := range w.m.Losses {
+		if l := &w.m.Losses[i]; l.After.IsZero() {
+			l.After = archive.StateOf(w.m.Moment, w.m.Source)
+		}
+	}
 	if w.m.Increments == 0 {
 		w.m.FullBytes = w.m.NewBytes
 	}

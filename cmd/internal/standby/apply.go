@@ -22,6 +22,8 @@ const (
 	batchKeys       = 8192
 	batchBytes      = 1 << 20 // the last record may exceed it
 	maxProblemBytes = 512
+	// transferLasts is how long a copy of a target may lack segments that lead to a backup which it has.
+	transferLasts = time.Minute
 )
 
 type record = kringv1.BackupRecord
@@ -54,7 +56,12 @@ func readingOf(p *progress) readback.Reading {
 }
 
 func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
-	end, err := a.source.Follow(ctx, readingOf(a.look()), func(s *readback.Step) error { return a.step(ctx, s) })
+	from := readingOf(a.look())
+	from.Loaded = a.proof.loaded
+	if a.mode == ring.FenceStandby { // a promotion takes the target as it is
+		from.Patience = transferLasts
+	}
+	end, err := a.source.Follow(ctx, from, func(s *readback.Step) error { return a.step(ctx, s) })
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +151,7 @@ func (a *applier) write(ctx context.Context, records []*record, moment int64, al
 	}
 	p := a.look()
 	p.MomentUnixMillis, p.Target, p.Problem = moment, "", ""
-	stamp, err := proto.Marshal(&kringv1.StandbyRecord{Progress: p})
+	stamp, err := proto.Marshal(&kringv1.StandbyRecord{Progress: p, ClusterId: a.id})
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -25,14 +27,15 @@ var (
 
 // proof is what an applier has read in the keys, and has written since.
 type proof struct {
-	at         time.Time   // when the applier read the keys; zero: the proof no longer holds
-	broken     atomic.Bool // a write has failed since then
-	recoveries uint64      // as in FenceState, before the reading
-	keeps      bool        // the cluster level allows a record
-	least      int64       // as in verdict
-	tokens     int64       // as in StandbyRecord
-	counted    []uint64    // as StandbyRecord.stamps
-	rounds     [][]uint64  // of the stamps that each partition may have
+	at         time.Time       // when the applier read the keys; zero: the proof no longer holds
+	broken     atomic.Bool     // a write has failed since then
+	recoveries uint64          // as in FenceState, before the reading
+	keeps      bool            // the cluster level allows a record
+	least      int64           // as in verdict
+	tokens     int64           // as in StandbyRecord
+	loaded     readback.Loaded // as in StandbyRecord
+	counted    []uint64        // as StandbyRecord.stamps
+	rounds     [][]uint64      // of the stamps that each partition may have
 }
 
 // checkKeys takes the progress from the keys, unless nothing can have changed them since the last call.
@@ -68,6 +71,9 @@ func (a *applier) checkKeys(ctx context.Context) error {
 		at: time.Now(), recoveries: s.GetRecoveries(), keeps: keepsRecord(s), least: v.least, rounds: e.rounds, counted: make([]uint64, a.partitions),
 		tokens: min(e.record.GetTokensUnixMillis(), s.GetTokensUnixMillis()),
 	}
+	if millis := e.record.GetLoadedUnixMillis(); millis != 0 {
+		a.proof.loaded = readback.Loaded{Backup: archive.TimeOf(millis), Floors: e.record.GetSourceFloors()}
+	}
 	copy(a.proof.counted, e.record.GetStamps())
 	return nil
 }
@@ -89,7 +95,7 @@ func (a *applier) readKeys(ctx context.Context) (*evidence, *kringv1.FenceState,
 	if err != nil {
 		return nil, nil, err
 	}
-	e, err := readEvidence(keys, a.partitions)
+	e, err := readEvidence(keys, a.partitions, origin{a.id, a.look().GetSource()})
 	return e, s, err
 }
 
@@ -149,7 +155,10 @@ func (a *applier) writeRecord(ctx context.Context, p *progress, promoted bool) e
 		return nil
 	}
 	p.Round++
-	value, err := proto.Marshal(&kringv1.StandbyRecord{Progress: p, Stamps: a.proof.counted, TokensUnixMillis: a.proof.tokens, Promoted: promoted})
+	value, err := proto.Marshal(&kringv1.StandbyRecord{
+		Progress: p, Stamps: a.proof.counted, TokensUnixMillis: a.proof.tokens, Promoted: promoted, ClusterId: a.id,
+		LoadedUnixMillis: max(a.proof.loaded.Backup.UnixMilli(), 0), SourceFloors: a.proof.loaded.Floors,
+	})
 	if err != nil {
 		return fmt.Errorf("the record of the standby: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -60,8 +61,21 @@ func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1
 		return nil, ErrPromoted
 	}
 	base, err := source.Base(ctx, time.Time{}, time.Time{})
-	for f := (failures{say: o.Say}); err != nil && fenceOf(s).Standby() && !wrongArguments(err) && f.pause(ctx, err); {
+	if err != nil && !fenceOf(s).Standby() { // no balancer may find a future standby, however long its target takes
+		closed, failure := closeEmpty(ctx, c, s)
+		if failure != nil {
+			return nil, errors.Join(err, failure)
+		}
+		s = closed
+	}
+	for f := (failures{say: o.Say}); err != nil && mayPass(err, s) && f.pause(ctx, err); {
 		base, err = source.Base(ctx, time.Time{}, time.Time{})
+	}
+	if err != nil && !fenceOf(s).Standby() {
+		return nil, fmt.Errorf("%w\nThis empty cluster stays read-only, so that no client writes to it. If it is no future standby, run:\nkring readonly off", err)
+	}
+	if err == nil {
+		s, err = readState(ctx, c) // hours may have passed
 	}
 	if err == nil {
 		err = checkSource(base, s.GetClusterId(), s.GetStandby().GetProgress(), o.Target)
@@ -69,6 +83,8 @@ func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1
 	switch {
 	case err != nil:
 		return nil, err
+	case fenceOf(s).Promoted:
+		return nil, ErrPromoted
 	case fenceOf(s).Mode == ring.FencePromoting:
 		return awaitTurn(ctx, c, o)
 	case fenceOf(s).Standby():
@@ -77,8 +93,10 @@ func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1
 	return closeEmpty(ctx, c, s)
 }
 
-func wrongArguments(err error) bool {
-	return errors.Is(err, crypt.ErrWrongKey) || errors.Is(err, readback.ErrNotContinuous)
+// mayPass reports whether an applier that starts should wait for the end of its target's error. Otherwise an argument is probably wrong.
+func mayPass(err error, s *kringv1.FenceState) bool {
+	return errors.Is(err, readback.ErrFirstBackup) ||
+		fenceOf(s).Standby() && !errors.Is(err, crypt.ErrWrongKey) && !errors.Is(err, readback.ErrNotContinuous)
 }
 
 // closeEmpty makes an empty cluster read-only. Only then is it certain that the cluster has no keys.
@@ -155,22 +173,41 @@ func (a *applier) follow(ctx context.Context) error {
 			err = fmt.Errorf("%w\nThe standby keeps its keys. Check TARGET, or start the continuous backup at the source", err)
 		}
 		f.idle = time.Since(a.changed) > idleAfter
-		if problem != nil {
-			problem = fmt.Errorf("%w; after 'kring backup verify', the continuous backup begins again with a backup", problem)
+		switch stop := (*readback.Stop)(nil); {
+		case errors.As(cmp.Or(err, problem), &stop):
+			err = a.describeStop(stop, problem != nil)
+		case problem != nil:
+			err = fmt.Errorf("%w; after 'kring backup verify', the continuous backup begins again with a backup", problem)
 		}
-		a.noteProblem(cmp.Or(err, problem))
-		if !f.pause(ctx, cmp.Or(err, problem)) {
+		a.noteProblem(err)
+		if !f.pause(ctx, err) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
+// describeStop says what an operator can choose. atCut says that the keys are those of one moment.
+func (a *applier) describeStop(stop *readback.Stop, atCut bool) error {
+	promote := "kring restore " + wording.ShellWord(a.Target) + " --promote"
+	if !atCut {
+		promote += " --abandon"
+	}
+	advice := stop.Advice(a.Target)
+	if !stop.Held {
+		advice = "The target may not have that moment any more, so first back this standby up. To delete the lost keys here too, run:\n" +
+			stop.ReleaseCommand(a.Target)
+	}
+	return fmt.Errorf("%w, so the standby keeps its keys until 'kring backup release'\n%s\nOr replace the source by this standby, which lacks the "+
+		"writes after the loss. For that, stop the source, and run here:\n%s", stop, advice, promote)
+}
+
 // failures paces a loop, and tells the operator of its failures once a minute.
 type failures struct {
-	say  func(string)
-	wait time.Duration // after the last failure; 0: the last round has succeeded
-	said time.Time
-	idle bool // the next round can wait longer
+	say     func(string)
+	wait    time.Duration // after the last failure; 0: the last round has succeeded
+	said    time.Time
+	stopped bool // the last warning was that of a loss, which no earlier warning may delay
+	idle    bool // the next round can wait longer
 }
 
 // pause waits for the next round after one that has ended with err, which may be nil. It returns false if ctx has ended.
@@ -183,8 +220,8 @@ func (f *failures) pause(ctx context.Context, err error) bool {
 		f.wait, f.said = 0, time.Time{}
 	case err != nil:
 		f.wait = min(max(2*f.wait, pollEvery), maxPause)
-		if time.Since(f.said) >= sayEvery {
-			f.said = time.Now()
+		if stop := errors.As(err, new(*readback.Stop)); time.Since(f.said) >= sayEvery || stop && !f.stopped {
+			f.said, f.stopped = time.Now(), stop
 			f.say(fmt.Sprintf("warning: the standby cannot advance now, and tries again: %v", err))
 		}
 	}

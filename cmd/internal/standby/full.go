@@ -38,6 +38,7 @@ func (a *applier) makeRoom(ctx context.Context) error {
 		return err
 	}
 	l, from := a.ahead, readingOf(a.look())
+	from.Loaded = a.proof.loaded
 	a.ahead = lookAhead{} // it holds only at the end of a cut
 	if l.holds(a.look()) {
 		from.Applied, from.Applying = l.reached, nil

@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +17,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup"
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/ring"
@@ -26,7 +29,8 @@ var (
 )
 
 // TestEveryClaimIsTrue runs continuous backups, appliers, promotions and planned switches through random histories of kills and recoveries.
-// A source has two standbys, or a chain of two. The seed selects the events, but not the scheduling.
+// A source has two standbys, or a chain of two. A standby passes no recovery of its source before a printed command releases that,
+// and stops for nothing else. The seed selects the events, but not the scheduling.
 func TestEveryClaimIsTrue(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
 		inWorld(t, seed, func(w *world) {
@@ -58,6 +62,8 @@ type operated struct {
 	moment  int64                // the newest that it has claimed, since its keys last went back
 	had     map[string]bool      // tokens: true while it has them
 	revoked map[string]time.Time // by its operator
+
+	recovered []int64 // when it has run kring recover as a source, until its operator releases a loss
 }
 
 type history struct {
@@ -144,6 +150,8 @@ func (h *history) event() {
 		{"the backup starts", s, func(s *operated) { h.restartBackup(s, h.dice.IntN(4) == 0) }},
 		{"an older copy replaces the target", s, h.replaceTarget},
 		{"a token is created", h.sites[0], h.createToken}, {"a token is revoked", s, h.revokeToken},
+		{"the losses are released", s, h.release},
+		{"a restore raises the versions", h.sites[0], h.raiseVersions},
 		{"kring readonly", h.sites[0], h.switchWrites},
 		{"time passes", s, func(*operated) { pass(time.Duration(h.dice.IntN(15)) * time.Second) }},
 		{"a promotion", standby, h.promote},
@@ -158,10 +166,39 @@ func (h *history) setBack(s *operated, override bool) {
 	h.locked(func() {
 		s.setBack(s.disks, ids, override)
 		s.moment = 0
+		if override && !s.fence().Standby() {
+			s.recovered = append(s.recovered, max(h.millis, time.Now().UnixMilli()-1))
+		}
 		if s.clientKeys != nil {
 			s.clientKeys = s.values()
 		}
 	})
+}
+
+func (h *history) raiseVersions(s *operated) {
+	p := &process{site: s.site}
+	var highest uint64
+	h.locked(func() { highest = s.logs[0].last() })
+	require.NoError(h.t, readback.RaiseVersions(h.t.Context(), p, p.common("restore"), highest, time.Minute))
+}
+
+var releaseCommand = regexp.MustCompile(`(?m)^kring backup release (\S+) (\S+)$`)
+
+// release runs the commands that were printed for the target of a site.
+func (h *history) release(s *operated) {
+	p := &process{site: s.site}
+	done := map[string]bool{}
+	for _, words := range releaseCommand.FindAllStringSubmatch(h.said(), -1) {
+		if words[1] != s.target.name || done[words[2]] {
+			continue
+		}
+		moment, err := time.Parse(time.RFC3339, words[2])
+		require.NoError(h.t, err)
+		h.locked(func() { done[words[2]], s.recovered = true, nil })
+		if _, err := backup.Release(h.t.Context(), reached{s.target, p}, p.common("release"), moment); !errors.Is(err, archive.ErrNoBackup) {
+			require.NoError(h.t, err)
+		}
+	}
 }
 
 func (h *history) replaceCoordinators(s *operated, saved []byte) {
@@ -264,6 +301,11 @@ func (h *history) checkMoment(s *operated, moment int64) {
 	if moment < s.moment {
 		h.failf("%s has gone back from %d to %d", s.id, s.moment, moment)
 	}
+	for _, at := range s.source.recovered {
+		if s.moment != 0 && s.moment <= at && at < moment {
+			h.failf("%s has followed the loss of %d without a release", s.id, at)
+		}
+	}
 	s.moment = moment
 }
 
@@ -274,6 +316,9 @@ func (h *history) checkStatus() {
 			h.failf("the promoted %s has %v instead of %v, and the fence %v", s.id, s.values(), s.clientKeys, s.fence())
 		}
 		p := s.state.Standby.GetProgress()
+		if strings.Contains(p.GetProblem(), "has dropped writes") && s.source.losses == 0 {
+			h.failf("%s has stopped, although its source has lost nothing", s.id)
+		}
 		if !s.fence().Standby() || !role.AtCut(s.state.Standby) || s.seen != s.losses {
 			continue
 		}
@@ -315,6 +360,9 @@ func (h *history) heal() {
 				problem := s.state.Standby.GetProgress().GetProblem()
 				stuck = behind && (problem == errWritten.Error() || problem == errNoRecord.Error() && len(s.recordKeys()) == 0)
 			})
+			if behind {
+				h.release(s.source)
+			}
 			if stuck {
 				_, err := s.promote(s.source.target, PromoteOptions{Abandon: true})
 				require.NoError(h.t, err)

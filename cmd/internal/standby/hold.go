@@ -120,7 +120,10 @@ func (h *hold) report(ctx context.Context, checked bool) error {
 	if !keepsRecord(h.state) {
 		p.TokensStale = false
 	}
-	s, err := h.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{Number: fenceOf(h.state).Number, Progress: p, BeginsLoad: checked})
+	s, err := h.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{
+		Number: fenceOf(h.state).Number, Progress: p, BeginsLoad: checked,
+		NewestLevel: ring.NewestLevel,
+	})
 	if err != nil {
 		return err
 	}

@@ -114,6 +114,11 @@ func (a *applier) openLoad(ctx context.Context, cause error) error {
 	if err := checkSource(base, a.id, p, a.Target); err != nil {
 		return err
 	}
+	if least.UnixMilli() > 0 { // otherwise the standby has never had the keys of a moment
+		if err := a.source.CheckLosses(ctx, readback.Reading{Cluster: p.GetSource(), Moment: least, Loaded: a.proof.loaded}); err != nil {
+			return err
+		}
+	}
 	if a.opened.walk, err = base.Open(ctx); err != nil || base.Backup.Equal(wanted) {
 		return err
 	}
@@ -159,6 +164,7 @@ func (a *applier) beginLoad(ctx context.Context, cause error) error {
 		a.Say(fmt.Sprintf("warning: %v. The standby loads the newest backup again", cause))
 	}
 	clear(a.proof.counted)
+	a.proof.loaded = readback.Loaded{Backup: l.Backup, Floors: l.Floors}
 	err = a.saveProgress(ctx, func(p *progress) {
 		p.Source, p.Applied, p.Applying, p.LowestVersion, p.SourceReadOnly = l.Cluster, nil, nil, slices.Min(before), false
 		p.Load = &kringv1.StandbyProgress_Load{BackupUnixMillis: l.Backup.UnixMilli(), Partitions: uint32(l.Partitions), First: first}

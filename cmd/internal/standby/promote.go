@@ -158,7 +158,7 @@ func (a *applier) catchUpLast(ctx context.Context, lossless bool) error {
 		switch p := a.look(); {
 		case ctx.Err() != nil || errors.Is(err, errReplaced) || errors.Is(err, errWritten):
 			return cmp.Or(context.Cause(ctx), err)
-		case err != nil && failures+1 < promotionTries && !errors.Is(err, readback.ErrOlder):
+		case err != nil && failures+1 < promotionTries && !errors.Is(err, readback.ErrOlder) && !errors.As(err, new(*readback.Stop)):
 			failures++
 			a.Say(fmt.Sprintf("trying again: %v", err))
 		case err != nil:

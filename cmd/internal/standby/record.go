@@ -51,12 +51,30 @@ type evidence struct {
 	stamps []*progress
 }
 
-func readEvidence(keys []*record, partitions uint32) (*evidence, error) {
+// origin tells the records of a standby from those that an older applier has copied from its source.
+type origin struct {
+	cluster string
+	source  string // empty: not known
+}
+
+// owns reports whether this standby has written a record or a stamp. Older releases name no cluster, but a standby never changes its source.
+func (o origin) owns(r *kringv1.StandbyRecord) bool {
+	if r.GetClusterId() != "" {
+		return r.GetClusterId() == o.cluster
+	}
+	source := r.GetProgress().GetSource()
+	return o.source == "" || source == "" || source == o.source
+}
+
+func readEvidence(keys []*record, partitions uint32, own origin) (*evidence, error) {
 	e := &evidence{rounds: make([][]uint64, partitions), rooted: make([]bool, partitions)}
 	for _, key := range keys {
 		r := new(kringv1.StandbyRecord)
 		if err := proto.Unmarshal(key.GetValue(), r); err != nil {
 			return nil, fmt.Errorf("the key %q holds no record of a standby: %w", key.GetKey(), err)
+		}
+		if !own.owns(r) {
+			continue
 		}
 		if string(key.GetKey()) == recordKey {
 			e.record = r

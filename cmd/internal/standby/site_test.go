@@ -169,7 +169,7 @@ func (s *site) setBack(disks []partitionLog, ids []int, override bool) {
 	for _, id := range ids {
 		old := partitionLog{slices.Clone(disks[id].entries), s.logs[id].floor}
 		if override {
-			old.floor = s.logs[id].last() + ring.OverrideGap
+			old.floor = role.LossyAbove(s.logs[id].floor, s.logs[id].last()) + ring.OverrideGap
 		}
 		s.logs[id] = old
 	}
@@ -204,6 +204,7 @@ func (s *site) replaceCoordinators(saved []byte) {
 		p.Epoch = ring.NewEpoch(p.Epoch.Restores()+1, s.index)
 		adopt.Partitions = append(adopt.Partitions, ringpb.FromPartition(&p))
 	}
+	s.epoch = uint64(ring.NewEpoch(ring.Epoch(s.epoch).Restores()+1, ring.Epoch(s.epoch).Number()+1))
 	s.state.Restored = new(kringv1.CoordinatorSnapshot_Restored)
 	require.NoError(s.t, s.decide(&kringv1.CoordinatorCommand{Command: &kringv1.CoordinatorCommand_Adopt{Adopt: adopt}}))
 }

@@ -31,6 +31,7 @@ type Cluster interface {
 type Source interface {
 	Base(ctx context.Context, wanted, least time.Time) (*readback.Base, error)
 	Follow(ctx context.Context, from readback.Reading, visit func(*readback.Step) error) (readback.End, error)
+	CheckLosses(ctx context.Context, r readback.Reading) error
 }
 
 // Options are the options of Follow and Promote.

@@ -28,7 +28,9 @@ type pair struct {
 	saving, applying *job
 }
 
-func followingPair(t *testing.T, test func(*testing.T, *pair)) { followingAt(t, ring.NewestLevel, test) }
+func followingPair(t *testing.T, test func(*testing.T, *pair)) {
+	followingAt(t, ring.NewestLevel, test)
+}
 
 func followingAt(t *testing.T, level uint32, test func(*testing.T, *pair)) {
 	inWorld(t, 1, func(w *world) {
@@ -72,7 +74,10 @@ func (p *pair) problem() (text string) {
 
 // gap makes the continuous backup begin a new period.
 func (p *pair) gap() {
-	p.locked(func() { p.source.setBack(p.source.logs, []int{0}, true) })
+	c := &process{site: p.source}
+	var highest uint64
+	p.locked(func() { highest = p.source.logs[0].last() })
+	require.NoError(p.t, readback.RaiseVersions(p.t.Context(), c, c.common("restore"), highest, time.Minute))
 	p.source.write()
 	settle()
 }
@@ -207,7 +212,7 @@ func TestDamagedBackupAfterAGapCostsNoState(t *testing.T) {
 		damaged := p.target.copy()
 		for name, file := range damaged.files {
 			if strings.HasPrefix(name, "data-") {
-				damaged.files[name] = slices.Concat([]byte{^file[0]}, file[1:])
+				damaged.files[name] = slices.Concat(make([]byte, len(file)/2), file[len(file)/2:])
 			}
 		}
 		_, err := p.standby.promote(damaged, PromoteOptions{})
@@ -455,7 +460,7 @@ func TestIdleStandbyListsRarely(t *testing.T) {
 func FuzzRecord(f *testing.F) {
 	f.Add([]byte{0x0a, 2, 0x58, 1, 0x12, 1, 1}, []byte{0x0a, 2, 0x58, 1})
 	f.Fuzz(func(t *testing.T, whole, stamp []byte) {
-		e, err := readEvidence([]*record{{Key: []byte(recordKey), Value: whole}, {Key: stampKey(stampPrefixes(1)[0], 1), Value: stamp}}, 1)
+		e, err := readEvidence([]*record{{Key: []byte(recordKey), Value: whole}, {Key: stampKey(stampPrefixes(1)[0], 1), Value: stamp}}, 1, origin{})
 		if err != nil {
 			return
 		}

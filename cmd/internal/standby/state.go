@@ -6,6 +6,8 @@ import (
 	"errors"
 
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
+	"github.com/kringdb/kring/internal/role"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // applierState is what an applier does next. No process stores it: each catch-up begins as unchecked, and the keys decide from there.
@@ -20,6 +22,9 @@ const (
 	// A following applier writes the changes of each segment. At the newest cut, the catch-up ends. It leaves for loading if the
 	// segments have a gap, or if the source's versions approach those of the standby.
 	following
+	// A stopped applier has met a held loss of its source. It writes nothing after the last cut before the loss. Each catch-up
+	// reaches this state again, until an operator releases the loss.
+	stopped
 	// A full applier has met a full disk. It writes only the source's deletes and tokens, and the catch-up fails.
 	full
 	// A promoted applier has read in the record that clients may have written. It never writes again.
@@ -37,7 +42,8 @@ func (a *applier) catchUp(ctx context.Context) (problem, err error) {
 		next := following
 		switch now {
 		case unchecked:
-			if err = a.checkKeys(ctx); a.look().GetApplied() == nil {
+			err = a.checkKeys(ctx)
+			if a.look().GetApplied() == nil {
 				next = loading
 			}
 		case loading:
@@ -46,6 +52,11 @@ func (a *applier) catchUp(ctx context.Context) (problem, err error) {
 			if problem, err = a.applySegments(ctx); err == nil {
 				return problem, nil
 			}
+		case stopped:
+			if role.AtCut(&kringv1.StandbyNote{Progress: a.look()}) {
+				return err, nil
+			}
+			return nil, err
 		case full:
 			return nil, cmp.Or(a.makeRoom(ctx), errFull)
 		case promoted:
@@ -56,6 +67,8 @@ func (a *applier) catchUp(ctx context.Context) (problem, err error) {
 			now = next
 		case errors.Is(err, errWritten):
 			now = promoted
+		case errors.As(err, new(*readback.Stop)):
+			now = stopped
 		case isFull(err):
 			now = full
 		case errors.Is(err, errRecovered) && !rechecked:

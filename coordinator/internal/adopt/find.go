@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/coordinator/state"
-	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -45,10 +44,8 @@ func (e *Evidence) Find() *Finding {
 	f.Table = &ring.Table{Version: newest.Version, Settings: e.settings(newest, f), Members: e.members(newest, f.Overrides)}
 	f.Version = newest.Version
 	for _, r := range e.records {
-		if s := &f.Table.Settings; e.own(r) {
+		if e.own(r) {
 			f.Version = max(f.Version, r.version, r.above)
-			// A node that has restarted has no partition map, but its disk has these settings. They only move forward.
-			s.Fence, s.Level = role.Newer(r.settings.Fence, s.Fence), max(s.Level, r.settings.Level)
 		}
 	}
 	e.partitions(newest, f)
@@ -89,29 +86,6 @@ func (e *Evidence) checkClusters(f *Finding) {
 		}
 		f.trouble = append(f.trouble, "they belong to several clusters: "+strings.Join(texts, "; "))
 	}
-}
-
-func (e *Evidence) settings(newest *ring.Table, f *Finding) ring.Settings {
-	if newest.Settings.Partitions > 0 {
-		return newest.Settings
-	}
-	var found ring.Settings
-	for _, id := range slices.Sorted(maps.Keys(e.records)) {
-		s := e.records[id].settings
-		switch {
-		case s.Partitions == 0:
-		case found.Partitions == 0:
-			found = s
-		case found.Partitions != s.Partitions:
-			f.trouble = append(f.trouble, fmt.Sprintf("node %s knows of %d partitions, another of %d", id, s.Partitions, found.Partitions))
-		case found != s:
-			// A node was unreachable when an operator changed the settings. Take the higher values: more copies do no
-			// harm.
-			found.Replicas, found.MinInSync = max(found.Replicas, s.Replicas), max(found.MinInSync, s.MinInSync)
-			found.GroupSize = max(found.GroupSize, s.GroupSize)
-		}
-	}
-	return found
 }
 
 // checkBoots finds disks that are copies or were set back to an earlier state. They lack the promises made since then.

@@ -93,6 +93,10 @@ func TestANewerTableOfANodeCounts(t *testing.T) {
 	f := e.Find()
 	require.Equal(t, []string{"n4"}, f.missing, "it has joined since")
 	e.records["n4"] = answer("n4")
+	require.NotEmpty(t, e.Find().Doubt, "the disks of restarted nodes have other settings")
+	for _, r := range e.records {
+		r.version = max(r.version, 1)
+	}
 	f = e.Find()
 	require.True(t, f.Ready(), f)
 	require.Equal(t, newer.Settings, f.Table.Settings)

@@ -26,6 +26,7 @@ type Finding struct {
 	Access   *kringv1.KnownAccess // the newest list of tokens; nil: no node knows it
 	Awaited  []ring.NodeID        // nodes whose records are missing, sorted; never nil
 	Unsure   []string             // what may be lost without the records of nodes that did not answer
+	Doubt    string               // what an operator must check in the settings; empty: they are the newest
 
 	// What prevents the adoption.
 	missing []string // the nodes of Awaited, with the reason if the node answered

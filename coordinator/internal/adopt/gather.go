@@ -69,7 +69,7 @@ func (e *Evidence) fetchTable(ask Ask, answers map[string]*Records) error {
 func (e *Evidence) AssumeSettings(s ring.Settings) {
 	for _, r := range e.records {
 		if r.settings.Partitions == 0 && r.clusterID != "" && s.Partitions > 0 {
-			r.settings = s
+			r.settings, r.assumed = s, true
 			r.settings.ClusterID = r.clusterID
 		}
 	}

@@ -14,6 +14,7 @@ type Records struct {
 	member         ring.Member
 	configurations []ring.Partition // the primary is unset if the node knows only the epoch
 	settings       ring.Settings    // zero: unknown
+	assumed        bool             // an operator has given the settings
 	version        uint64           // of the node's newest partition map
 	// above: the node accepts only partition maps of higher versions, because restored coordinators have requested its
 	// records. 0: any.

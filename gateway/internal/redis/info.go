@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script"
 	"github.com/kringdb/kring/internal/glob"
+	"github.com/kringdb/kring/internal/role"
 )
 
 // This file has the commands that describe the server. Clients ask them to learn whether they can use it.
@@ -80,7 +81,7 @@ func (c *conn) replicationInfo(*call) []string {
 }
 
 // takesWrites is false also while the gateway has no partition map, because that may show a standby.
-func (c *conn) takesWrites() bool { return c.Client.Table() != nil && !c.Client.Fence().Closed() }
+func (c *conn) takesWrites() bool { return role.Writable(c.Client.Table(), c.Client.Fence()) == nil }
 
 func (c *conn) clientsInfo(*call) []string {
 	return []string{

@@ -7,7 +7,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/dashboard"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
-	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/internal/role"
 )
 
 // healthView is the answer of /livez, /readyz and /writablez.
@@ -31,8 +31,8 @@ func (srv *Server) getReady(x *exchange.Exchange, _ *http.Request) error {
 
 // getWritable is getReady for a balancer in front of a source and its standby. It refuses unless the cluster takes writes.
 func (srv *Server) getWritable(x *exchange.Exchange, r *http.Request) error {
-	if f := srv.core.Client.Fence(); f.Closed() {
-		return kverr.New(kverr.ReadOnly, f.Reason())
+	if err := role.Writable(srv.core.Client.Table(), srv.core.Client.Fence()); err != nil {
+		return err
 	}
 	return srv.getReady(x, r)
 }

@@ -1459,6 +1459,7 @@ type StreamNote struct {
 	Target          *StreamTarget          `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`                                             // not set: the streams that name no target
 	SavedUnixMillis int64                  `protobuf:"varint,2,opt,name=saved_unix_millis,json=savedUnixMillis,proto3" json:"saved_unix_millis,omitempty"` // the newest moment that it has saved
 	ReadOnlyFence   uint64                 `protobuf:"varint,3,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"`       // the highest BackupPositions.read_only_fence that it has saved
+	NewestLevel     uint32                 `protobuf:"varint,4,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`               // that its process supports; 0: it has not reported at cluster level 11 or above
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1510,6 +1511,13 @@ func (x *StreamNote) GetSavedUnixMillis() int64 {
 func (x *StreamNote) GetReadOnlyFence() uint64 {
 	if x != nil {
 		return x.ReadOnlyFence
+	}
+	return 0
+}
+
+func (x *StreamNote) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
 	}
 	return 0
 }
@@ -1575,6 +1583,7 @@ type RestoreNote struct {
 	Done             uint32                 `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`                                                   // partitions of the backup that are restored, from the first one on
 	Partitions       uint32                 `protobuf:"varint,5,opt,name=partitions,proto3" json:"partitions,omitempty"`                                       // of the backup
 	NotedUnixMillis  int64                  `protobuf:"varint,6,opt,name=noted_unix_millis,json=notedUnixMillis,proto3" json:"noted_unix_millis,omitempty"`    // set by the coordinators
+	Inherited        bool                   `protobuf:"varint,7,opt,name=inherited,proto3" json:"inherited,omitempty"`                                         // the coordinators have it from their backup, so the restore may have ended; from cluster level 11 on
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1651,6 +1660,13 @@ func (x *RestoreNote) GetNotedUnixMillis() int64 {
 	return 0
 }
 
+func (x *RestoreNote) GetInherited() bool {
+	if x != nil {
+		return x.Inherited
+	}
+	return false
+}
+
 type NoteBackupRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	BackupUnixMillis int64                  `protobuf:"varint,1,opt,name=backup_unix_millis,json=backupUnixMillis,proto3" json:"backup_unix_millis,omitempty"` // a backup of this moment is complete
@@ -1662,6 +1678,7 @@ type NoteBackupRequest struct {
 	ForgetStream  bool          `protobuf:"varint,5,opt,name=forget_stream,json=forgetStream,proto3" json:"forget_stream,omitempty"`
 	StreamTarget  *StreamTarget `protobuf:"bytes,6,opt,name=stream_target,json=streamTarget,proto3" json:"stream_target,omitempty"`       // of the stream; ignored below cluster level 9
 	ReadOnlyFence uint64        `protobuf:"varint,7,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // as in StreamNote; ignored below cluster level 9
+	NewestLevel   uint32        `protobuf:"varint,8,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`         // that the stream supports; 0: at most 10. Ignored below cluster level 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1741,6 +1758,13 @@ func (x *NoteBackupRequest) GetStreamTarget() *StreamTarget {
 func (x *NoteBackupRequest) GetReadOnlyFence() uint64 {
 	if x != nil {
 		return x.ReadOnlyFence
+	}
+	return 0
+}
+
+func (x *NoteBackupRequest) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
 	}
 	return 0
 }
@@ -2060,15 +2084,16 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
 	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12.\n" +
-	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\"\x90\x01\n" +
+	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\"\xb3\x01\n" +
 	"\n" +
 	"StreamNote\x12.\n" +
 	"\x06target\x18\x01 \x01(\v2\x16.kring.v1.StreamTargetR\x06target\x12*\n" +
 	"\x11saved_unix_millis\x18\x02 \x01(\x03R\x0fsavedUnixMillis\x12&\n" +
-	"\x0fread_only_fence\x18\x03 \x01(\x04R\rreadOnlyFence\"2\n" +
+	"\x0fread_only_fence\x18\x03 \x01(\x04R\rreadOnlyFence\x12!\n" +
+	"\fnewest_level\x18\x04 \x01(\rR\vnewestLevel\"2\n" +
 	"\fStreamTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"\xd2\x01\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\"\xf0\x01\n" +
 	"\vRestoreNote\x12\x1b\n" +
 	"\tto_prefix\x18\x01 \x01(\fR\btoPrefix\x12\x18\n" +
 	"\aoptions\x18\x02 \x01(\fR\aoptions\x12,\n" +
@@ -2077,7 +2102,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x05 \x01(\rR\n" +
 	"partitions\x12*\n" +
-	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\"\xc2\x02\n" +
+	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\x12\x1c\n" +
+	"\tinherited\x18\a \x01(\bR\tinherited\"\xe5\x02\n" +
 	"\x11NoteBackupRequest\x12,\n" +
 	"\x12backup_unix_millis\x18\x01 \x01(\x03R\x10backupUnixMillis\x12/\n" +
 	"\arestore\x18\x02 \x01(\v2\x15.kring.v1.RestoreNoteR\arestore\x12\x16\n" +
@@ -2085,7 +2111,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12#\n" +
 	"\rforget_stream\x18\x05 \x01(\bR\fforgetStream\x12;\n" +
 	"\rstream_target\x18\x06 \x01(\v2\x16.kring.v1.StreamTargetR\fstreamTarget\x12&\n" +
-	"\x0fread_only_fence\x18\a \x01(\x04R\rreadOnlyFence\"\x85\x01\n" +
+	"\x0fread_only_fence\x18\a \x01(\x04R\rreadOnlyFence\x12!\n" +
+	"\fnewest_level\x18\b \x01(\rR\vnewestLevel\"\x85\x01\n" +
 	"\x14RaiseVersionsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +

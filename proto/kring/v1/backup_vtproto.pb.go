@@ -1329,6 +1329,11 @@ func (m *StreamNote) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.NewestLevel != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NewestLevel))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.ReadOnlyFence != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReadOnlyFence))
 		i--
@@ -1429,6 +1434,16 @@ func (m *RestoreNote) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Inherited {
+		i--
+		if m.Inherited {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.NotedUnixMillis != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NotedUnixMillis))
 		i--
@@ -1495,6 +1510,11 @@ func (m *NoteBackupRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.NewestLevel != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.NewestLevel))
+		i--
+		dAtA[i] = 0x40
 	}
 	if m.ReadOnlyFence != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReadOnlyFence))
@@ -2233,6 +2253,9 @@ func (m *StreamNote) SizeVT() (n int) {
 	if m.ReadOnlyFence != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ReadOnlyFence))
 	}
+	if m.NewestLevel != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.NewestLevel))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2281,6 +2304,9 @@ func (m *RestoreNote) SizeVT() (n int) {
 	if m.NotedUnixMillis != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.NotedUnixMillis))
 	}
+	if m.Inherited {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2313,6 +2339,9 @@ func (m *NoteBackupRequest) SizeVT() (n int) {
 	}
 	if m.ReadOnlyFence != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ReadOnlyFence))
+	}
+	if m.NewestLevel != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.NewestLevel))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5382,6 +5411,25 @@ func (m *StreamNote) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NewestLevel", wireType)
+			}
+			m.NewestLevel = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NewestLevel |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5692,6 +5740,26 @@ func (m *RestoreNote) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Inherited", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Inherited = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5908,6 +5976,25 @@ func (m *NoteBackupRequest) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.ReadOnlyFence |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NewestLevel", wireType)
+			}
+			m.NewestLevel = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NewestLevel |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
@@ -9305,6 +9392,25 @@ func (m *StreamNote) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NewestLevel", wireType)
+			}
+			m.NewestLevel = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NewestLevel |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -9617,6 +9723,26 @@ func (m *RestoreNote) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Inherited", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Inherited = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -9833,6 +9959,25 @@ func (m *NoteBackupRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.ReadOnlyFence |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field NewestLevel", wireType)
+			}
+			m.NewestLevel = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.NewestLevel |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -95,7 +95,8 @@ type NoteStandbyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // of the present fence
 	Progress      *StandbyProgress       `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
-	BeginsLoad    bool                   `protobuf:"varint,3,opt,name=begins_load,json=beginsLoad,proto3" json:"begins_load,omitempty"` // the progress takes account of all recoveries so far, so StandbyNote.lost ends
+	BeginsLoad    bool                   `protobuf:"varint,3,opt,name=begins_load,json=beginsLoad,proto3" json:"begins_load,omitempty"`    // the progress takes account of all recoveries so far, so StandbyNote.lost ends
+	NewestLevel   uint32                 `protobuf:"varint,4,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"` // that the applier supports; 0: at most 10. Ignored below cluster level 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,6 +150,13 @@ func (x *NoteStandbyRequest) GetBeginsLoad() bool {
 		return x.BeginsLoad
 	}
 	return false
+}
+
+func (x *NoteStandbyRequest) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
+	}
+	return 0
 }
 
 type FenceState struct {
@@ -245,6 +253,7 @@ type StandbyNote struct {
 	Tokens            []string               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                                   // names of the tokens that came from the source; sorted
 	ClashingTokens    []string               `protobuf:"bytes,6,rep,name=clashing_tokens,json=clashingTokens,proto3" json:"clashing_tokens,omitempty"`             // of the source, which were not copied because of a token of the standby
 	HasTokens         bool                   `protobuf:"varint,7,opt,name=has_tokens,json=hasTokens,proto3" json:"has_tokens,omitempty"`                           // the backup has had a list of tokens
+	ApplierLevel      uint32                 `protobuf:"varint,8,opt,name=applier_level,json=applierLevel,proto3" json:"applier_level,omitempty"`                  // the newest that the last applier supports; 0: none has reported at cluster level 11 or above
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -326,6 +335,13 @@ func (x *StandbyNote) GetHasTokens() bool {
 		return x.HasTokens
 	}
 	return false
+}
+
+func (x *StandbyNote) GetApplierLevel() uint32 {
+	if x != nil {
+		return x.ApplierLevel
+	}
+	return 0
 }
 
 // StandbyProgress says which state the keys of a standby have.
@@ -478,6 +494,9 @@ type StandbyRecord struct {
 	Stamps           []uint64               `protobuf:"varint,2,rep,packed,name=stamps,proto3" json:"stamps,omitempty"`                                        // the round of each partition's stamp
 	TokensUnixMillis int64                  `protobuf:"varint,3,opt,name=tokens_unix_millis,json=tokensUnixMillis,proto3" json:"tokens_unix_millis,omitempty"` // as in FenceState
 	Promoted         bool                   `protobuf:"varint,4,opt,name=promoted,proto3" json:"promoted,omitempty"`                                           // clients may have written
+	ClusterId        string                 `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                         // of the standby that has written it; empty: an older release has
+	LoadedUnixMillis int64                  `protobuf:"varint,6,opt,name=loaded_unix_millis,json=loadedUnixMillis,proto3" json:"loaded_unix_millis,omitempty"` // the backup that it has loaded last; 0: not known
+	SourceFloors     uint64                 `protobuf:"varint,7,opt,name=source_floors,json=sourceFloors,proto3" json:"source_floors,omitempty"`               // the sum of BackupPosition.seq_floor in that backup
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -538,6 +557,27 @@ func (x *StandbyRecord) GetPromoted() bool {
 		return x.Promoted
 	}
 	return false
+}
+
+func (x *StandbyRecord) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *StandbyRecord) GetLoadedUnixMillis() int64 {
+	if x != nil {
+		return x.LoadedUnixMillis
+	}
+	return 0
+}
+
+func (x *StandbyRecord) GetSourceFloors() uint64 {
+	if x != nil {
+		return x.SourceFloors
+	}
+	return 0
 }
 
 // SegmentPlace is the place after a segment of a continuous backup.
@@ -791,12 +831,13 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12#\n" +
 	"\x04next\x18\x02 \x01(\v2\x0f.kring.v1.FenceR\x04next\x12,\n" +
 	"\x06tokens\x18\x03 \x01(\v2\x14.kring.v1.AccessListR\x06tokens\x12\x18\n" +
-	"\aabandon\x18\x04 \x01(\bR\aabandon\"\x84\x01\n" +
+	"\aabandon\x18\x04 \x01(\bR\aabandon\"\xa7\x01\n" +
 	"\x12NoteStandbyRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x125\n" +
 	"\bprogress\x18\x02 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12\x1f\n" +
 	"\vbegins_load\x18\x03 \x01(\bR\n" +
-	"beginsLoad\"\xe7\x01\n" +
+	"beginsLoad\x12!\n" +
+	"\fnewest_level\x18\x04 \x01(\rR\vnewestLevel\"\xe7\x01\n" +
 	"\n" +
 	"FenceState\x12%\n" +
 	"\x05fence\x18\x01 \x01(\v2\x0f.kring.v1.FenceR\x05fence\x12/\n" +
@@ -807,7 +848,7 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\n" +
 	"recoveries\x18\x05 \x01(\x06R\n" +
 	"recoveries\x12,\n" +
-	"\x12tokens_unix_millis\x18\x06 \x01(\x03R\x10tokensUnixMillis\"\x94\x02\n" +
+	"\x12tokens_unix_millis\x18\x06 \x01(\x03R\x10tokensUnixMillis\"\xb9\x02\n" +
 	"\vStandbyNote\x125\n" +
 	"\bprogress\x18\x01 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12*\n" +
 	"\x11noted_unix_millis\x18\x02 \x01(\x03R\x0fnotedUnixMillis\x12.\n" +
@@ -816,7 +857,8 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\x06tokens\x18\x05 \x03(\tR\x06tokens\x12'\n" +
 	"\x0fclashing_tokens\x18\x06 \x03(\tR\x0eclashingTokens\x12\x1d\n" +
 	"\n" +
-	"has_tokens\x18\a \x01(\bR\thasTokens\"\xe5\x04\n" +
+	"has_tokens\x18\a \x01(\bR\thasTokens\x12#\n" +
+	"\rapplier_level\x18\b \x01(\rR\fapplierLevel\"\xe5\x04\n" +
 	"\x0fStandbyProgress\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\x04R\x06report\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
@@ -840,12 +882,16 @@ const file_kring_v1_fence_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x03 \x01(\rR\n" +
 	"partitions\x12\x14\n" +
-	"\x05first\x18\x04 \x01(\bR\x05first\"\xa8\x01\n" +
+	"\x05first\x18\x04 \x01(\bR\x05first\"\x9a\x02\n" +
 	"\rStandbyRecord\x125\n" +
 	"\bprogress\x18\x01 \x01(\v2\x19.kring.v1.StandbyProgressR\bprogress\x12\x16\n" +
 	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12,\n" +
 	"\x12tokens_unix_millis\x18\x03 \x01(\x03R\x10tokensUnixMillis\x12\x1a\n" +
-	"\bpromoted\x18\x04 \x01(\bR\bpromoted\"B\n" +
+	"\bpromoted\x18\x04 \x01(\bR\bpromoted\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x05 \x01(\tR\tclusterId\x12,\n" +
+	"\x12loaded_unix_millis\x18\x06 \x01(\x03R\x10loadedUnixMillis\x12#\n" +
+	"\rsource_floors\x18\a \x01(\x04R\fsourceFloors\"B\n" +
 	"\fSegmentPlace\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x1a\n" +
 	"\bsegments\x18\x02 \x01(\rR\bsegments\"L\n" +

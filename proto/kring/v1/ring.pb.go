@@ -437,6 +437,7 @@ type Settings struct {
 	PrimaryZones  string        `protobuf:"bytes,40,opt,name=primary_zones,json=primaryZones,proto3" json:"primary_zones,omitempty"` // in which primaries should be, the best first, each with a line break; from cluster level 8 on
 	GroupSize     uint32        `protobuf:"varint,70,opt,name=group_size,json=groupSize,proto3" json:"group_size,omitempty"`         // each partition stays within a group of at least so many nodes; 0: no groups; from cluster level 9 on
 	Fence         *Fence        `protobuf:"bytes,71,opt,name=fence,proto3" json:"fence,omitempty"`                                   // absent: it was never closed; from cluster level 9 on
+	Revision      uint64        `protobuf:"varint,72,opt,name=revision,proto3" json:"revision,omitempty"`                            // rises with each change of replicas, min_in_sync, default_ttls or group_size; from cluster level 11 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -532,6 +533,13 @@ func (x *Settings) GetFence() *Fence {
 		return x.Fence
 	}
 	return nil
+}
+
+func (x *Settings) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
 }
 
 // Fence says who may change keys (package ring: Fence).
@@ -924,7 +932,7 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\tsidelined\x182 \x01(\bR\tsidelined\x12\x12\n" +
 	"\x04full\x183 \x01(\bR\x04full\x12\x1c\n" +
 	"\treluctant\x184 \x01(\bR\treluctant\x12\x14\n" +
-	"\x05group\x18F \x01(\rR\x05group\"\xbf\x02\n" +
+	"\x05group\x18F \x01(\rR\x05group\"\xdb\x02\n" +
 	"\bSettings\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1e\n" +
@@ -938,7 +946,8 @@ const file_kring_v1_ring_proto_rawDesc = "" +
 	"\rprimary_zones\x18( \x01(\tR\fprimaryZones\x12\x1d\n" +
 	"\n" +
 	"group_size\x18F \x01(\rR\tgroupSize\x12%\n" +
-	"\x05fence\x18G \x01(\v2\x0f.kring.v1.FenceR\x05fence\"\xe7\x01\n" +
+	"\x05fence\x18G \x01(\v2\x0f.kring.v1.FenceR\x05fence\x12\x1a\n" +
+	"\brevision\x18H \x01(\x04R\brevision\"\xe7\x01\n" +
 	"\x05Fence\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12(\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x14.kring.v1.Fence.ModeR\x04mode\x12\x16\n" +

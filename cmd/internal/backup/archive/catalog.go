@@ -41,6 +41,7 @@ type Info struct {
 	Encrypted bool      `json:"encrypted,omitempty"`
 	Tokens    bool      `json:"tokens,omitempty"`   // it has the cluster's tokens
 	Misdated  bool      `json:"misdated,omitempty"` // its moment is in the future, or after that of a later backup
+	Follows   string    `json:"follows,omitempty"`  // the kind of the loss between the backup before and this one
 
 	Manifest *Manifest `json:"-"` // nil: not readable
 	Err      error     `json:"-"` // of Problem
@@ -51,7 +52,7 @@ func (m *Manifest) Info() Info {
 		Moment: m.Moment, State: Complete, Kind: "full", Cluster: m.Cluster, NewBytes: m.NewBytes, Bytes: m.Bytes(),
 		Encrypted: m.Encrypted(), Tokens: m.HasTokens, Manifest: m,
 	}
-	i.Source = StateOf(time.Time{}, m.Source)
+	i.Source, i.Follows = StateOf(time.Time{}, m.Source), m.follows()
 	if m.Increments > 0 {
 		i.Kind = "incremental"
 	}

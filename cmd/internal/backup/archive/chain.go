@@ -202,31 +202,46 @@ func Interrupted(err error, lastGood time.Time) error {
 	return err
 }
 
-// PositionsAfter returns the positions after a segment of a chain. If the chain does not have that one, it returns those after all.
-// It also returns the last segment that it has read; zero: the chain has none.
-func (c *Catalog) PositionsAfter(ctx context.Context, ch Chain, wanted SegmentName) (_ []Position, last SegmentName, _ error) {
+// Cut is what a target knows of the logs after a backup or a segment.
+type Cut struct {
+	Positions []Position
+	Last      SegmentName // zero: the cut is that of the backup
+	Source    int64       // as in CutFacts
+}
+
+// CutAfter returns the cut after a segment of a chain. If the chain does not have that one, it returns the cut after all.
+func (c *Catalog) CutAfter(ctx context.Context, ch Chain, wanted SegmentName) (Cut, error) {
 	var recent []SegmentName // together, they have the position of every partition that has changed
 	for n, err := range c.Segments(ctx, ch) {
 		if err != nil {
-			return nil, last, err
+			return Cut{}, err
 		}
 		if n.HasAllPositions() {
 			recent = nil
 		}
-		recent, last = append(recent, n), n
+		recent = append(recent, n)
 		if n == wanted {
 			break
 		}
 	}
-	positions := slices.Clone(ch.Base.Manifest.Partitions)
+	cut := Cut{Positions: slices.Clone(ch.Base.Manifest.Partitions), Source: ch.Base.Manifest.Source}
 	for _, n := range recent {
-		s, err := ReadSegment(ctx, c.Target, n, len(positions))
+		s, err := ReadSegment(ctx, c.Target, n, len(cut.Positions))
 		if err != nil {
-			return nil, last, err
+			return Cut{}, err
 		}
 		for id, p := range s.Positions {
-			positions[id] = p
+			cut.Positions[id] = p
 		}
+		cut.Last, cut.Source = n, s.Source
 	}
-	return positions, last, nil
+	return cut, nil
+}
+
+// CutOf returns the cut of a point. m is the manifest of its backup.
+func (c *Catalog) CutOf(ctx context.Context, p Point, m *Manifest) (Cut, error) {
+	if p.Last == (SegmentName{}) {
+		return Cut{Positions: m.Partitions, Source: m.Source}, nil
+	}
+	return c.CutAfter(ctx, p.Chain, p.Last)
 }

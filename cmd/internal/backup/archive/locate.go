@@ -75,7 +75,13 @@ func (c *Catalog) FindInChains(ctx context.Context, at time.Time) (best finding,
 		}
 		return found, err
 	}
-	for _, ch := range slices.Backward(c.Chains()) {
+	chains := c.Chains()
+	for _, l := range c.Held() { // the clock may have gone back with the disks, and have passed that moment again
+		if i := slices.IndexFunc(chains, func(ch Chain) bool { return ch.Base.Moment.Equal(l.Backup) }); i >= 0 && l.Before.Equal(at) {
+			return c.find(ctx, chains[i], at)
+		}
+	}
+	for _, ch := range slices.Backward(chains) {
 		if ch.Base.Moment.After(at) || ch.endsBy(at) {
 			continue
 		}

@@ -59,6 +59,8 @@ type Manifest struct {
 	HasTokens  bool       `json:"has_tokens,omitempty"`    // in Settings
 	Folder     string     `json:"stream,omitempty"`        // the folder of the segments that continue it
 	Source     int64      `json:"source_moment,omitempty"` // as in CutFacts
+	// Losses has those before this backup that were not released then, oldest first. It is nil only if an older release wrote the manifest.
+	Losses []Loss `json:"losses,omitzero"`
 }
 
 // StateOf returns the moment whose keys a cut has. For a standby, that is a moment of its source.
@@ -103,6 +105,14 @@ func (m *Manifest) Bytes() (n int64) {
 		n += f.Bytes
 	}
 	return n
+}
+
+// Floors returns the sum of the floors of all partitions. role.Lossless holds for two such sums if it holds for each partition.
+func (m *Manifest) Floors() (sum uint64) {
+	for _, p := range m.Partitions {
+		sum += p.Floor
+	}
+	return sum
 }
 
 func (m *Manifest) HighestVersion() (v uint64) {

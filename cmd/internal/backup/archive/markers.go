@@ -17,6 +17,7 @@ import (
 //	damaged-FILE                        a check has found FILE damaged
 //	damaged-segment-FOLDER-NUMBER       the same for a segment
 //	identity-RANDOM                     tells the coordinators which target a continuous backup writes to
+//	released-MOMENT                     an operator has released the loss after MOMENT
 //	restoring-MOMENT-SINCE-WHERE-RANGE  a restore needs the backup of MOMENT
 //	successor-MOMENT-WHERE              a cluster was restored from this target, whose last backup was that of MOMENT
 //	successor-MOMENT-WHERE-FOLDER-COUNT the same, and its continuous backup ended after COUNT segments of FOLDER
@@ -28,6 +29,7 @@ const (
 	DamagedSegmentPrefix = DamagedPrefix + "segment-"
 	IdentityPrefix       = "identity-"
 	IdentityLetters      = 16
+	ReleasedPrefix       = "released-"
 	pinLayout            = "restoring-%d-%d-%8s-%8s"
 	SuccessorPrefix      = "successor-"
 	// pinLasts is how long a pin counts after the last start of its restore. Nothing else ends the pin of a lost cluster.

@@ -21,6 +21,7 @@ type Period struct {
 	To      time.Time `json:"to"`
 	State   string    `json:"state"`             // Complete; otherwise the period should be longer, and To is its last good moment
 	Problem string    `json:"problem,omitempty"` // why it is damaged or unreadable
+	Follows string    `json:"follows,omitempty"` // as in the backup that begins it
 }
 
 // Periods returns the periods in a target, in the order in which they were saved. It checks that no segment is missing. With
@@ -50,7 +51,7 @@ func Periods(ctx context.Context, t target.Target, o archive.Common, verify bool
 	}
 	for _, next := range slices.Concat(parts...) {
 		if n := len(all) - 1; n >= 0 && all[n].State == archive.Complete && sameCut(all[n].To, next.From) {
-			next.From, all = all[n].From, all[:n]
+			next.From, next.Follows, all = all[n].From, cmp.Or(all[n].Follows, next.Follows), all[:n]
 		}
 		all = append(all, next)
 	}
@@ -62,7 +63,7 @@ func sameCut(a, b time.Time) bool { return a.Sub(b).Abs() <= time.Millisecond }
 
 // periodsOf returns the periods of a chain, up to its first problem.
 func periodsOf(ctx context.Context, c *archive.Catalog, o archive.Common, ch archive.Chain, verify bool, p *archive.Patience) ([]Period, error) {
-	all, problem, lastGood := []Period{{From: ch.Base.Moment, To: ch.Base.Moment, State: archive.Complete}}, ch.Base.Err, ch.Base.Moment
+	all, problem, lastGood := []Period{{From: ch.Base.Moment, To: ch.Base.Moment, State: archive.Complete, Follows: ch.Base.Follows}}, ch.Base.Err, ch.Base.Moment
 	if problem == nil && verify {
 		c, lastGood, problem = verifySegments(ctx, c, o, ch)
 	}

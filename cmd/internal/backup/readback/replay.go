@@ -1,12 +1,14 @@
 package readback
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // replay reads the segments after a backup, in order.
@@ -19,6 +21,7 @@ type replay struct {
 	ends    func(n archive.SegmentName) bool                           // reports that n is the last one to read; nil: read all
 	visit   func(n archive.SegmentName, pages []archive.LogPage) error // must not keep the pages
 
+	tokens   *kringv1.AccessList // the last list in the segments that were read; nil: none
 	reader   segmentReader
 	lastGood time.Time
 	waiting  []archive.SegmentName
@@ -82,6 +85,7 @@ func (r *replay) readWaiting(ctx context.Context) error {
 		err := r.visit(names[i], l.pages)
 		if err == nil {
 			r.pass(names[i])
+			r.tokens = cmp.Or(l.tokens, r.tokens)
 		}
 		return err
 	})

@@ -7,11 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -40,7 +42,9 @@ type RestoreOptions struct {
 
 // Restored says what one run has done, or would do.
 type Restored struct {
-	Moment   time.Time `json:"moment"`
+	Moment time.Time `json:"moment"` // of the data
+	// Saved is set for the backup of a standby. It is the moment that selects the backup, and Moment is one of the source.
+	Saved    time.Time `json:"saved,omitzero"`
 	Gap      *Gap      `json:"gap,omitempty"`
 	DryRun   bool      `json:"dry_run"`
 	Written  int64     `json:"written"`
@@ -49,11 +53,13 @@ type Restored struct {
 	Expired  int64     `json:"expired"`
 	Earlier  int64     `json:"earlier,omitempty"` // keys that an earlier run has written, and that are still there
 
-	Target      string   `json:"target"`
-	Limits      bool     `json:"limits,omitempty"`       // the limits for transfers are those of the backup
-	Tokens      []string `json:"tokens,omitempty"`       // of the backup that the cluster now has
-	NotRestored []string `json:"not_restored,omitempty"` // each with its reason
-	Continues   bool     `json:"continues,omitempty"`    // this cluster may now add backups to the target
+	Target       string         `json:"target"`
+	Limits       bool           `json:"limits,omitempty"`       // the limits for transfers are those of the backup
+	LimitsMoment time.Time      `json:"limits_moment,omitzero"` // segments have no limits, so these may be older than Moment
+	Tokens       []string       `json:"tokens,omitempty"`       // of the backup that the cluster now has
+	NotRestored  []string       `json:"not_restored,omitempty"` // each with its reason
+	Continues    bool           `json:"continues,omitempty"`    // this cluster may now add backups to the target
+	Held         []archive.Loss `json:"held,omitempty"`         // the losses just after Moment that no operator has released
 }
 
 func (r *Restored) omit(format string, args ...any) {
@@ -70,6 +76,7 @@ type restoring struct {
 	point     archive.Point
 	gap       *Gap                   // nil: none
 	successor string                 // the marker that passes the target on, as of the beginning; empty: the restore does not
+	source    int64                  // of the point, as in archive.CutFacts
 	m         *archive.Manifest      // of the point's backup
 	spool     *spool                 // nil: the point has no segments
 	settings  *archive.SavedSettings // nil: the backup has none
@@ -93,7 +100,7 @@ func Restore(ctx context.Context, c archive.Cluster, t target.Target, o RestoreO
 		}
 		return nil, fmt.Errorf("%w\nThis run has written no keys", err)
 	}
-	result := &Restored{Moment: r.point.Moment, Gap: r.gap, DryRun: r.DryRun, Target: t.String()}
+	result := r.newResult()
 	if !r.NoKeys {
 		if err := r.load(ctx, counts, result); err != nil {
 			return nil, err
@@ -103,17 +110,58 @@ func Restore(ctx context.Context, c archive.Cluster, t target.Target, o RestoreO
 		result.Continues = r.succeed(ctx)
 	}
 	if err := r.restoreSettings(ctx, r.settings, r.whole() && r.m.Cluster != r.id, result); err != nil {
-		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s", err, archive.Stamp(r.m.Moment))
+		return nil, fmt.Errorf("%w\nOnly settings or tokens are missing. Run the command again with --no-keys --at %s", err, archive.Stamp(r.point.Moment))
 	}
 	return result, nil
+}
+
+// dataMoment returns the moment at which a cluster had the keys of the point.
+func (r *restoring) dataMoment() time.Time { return archive.StateOf(r.point.Moment, r.source) }
+
+func (r *restoring) newResult() *Restored {
+	result := &Restored{Moment: r.dataMoment(), Gap: r.gap, DryRun: r.DryRun, Target: r.target.String()}
+	if r.source != 0 {
+		result.Saved = r.point.Moment
+	}
+	if r.NoKeys && !r.Tokens {
+		result.Moment, result.Saved = r.m.Moment, time.Time{}
+	}
+	for _, l := range r.catalog.Held() {
+		if !r.NoKeys && !r.DryRun && l.Before.Equal(r.point.Moment) {
+			result.Held = append(result.Held, l)
+		}
+	}
+	return result
+}
+
+// checkLosses warns of a moment after a held loss. A merge of the newest moment into the cluster of the loss is probably meant to undo
+// that, and would restore none of the lost keys. So it fails.
+func (r *restoring) checkLosses() error {
+	if r.resumes || r.NoKeys {
+		return nil
+	}
+	for _, l := range slices.Backward(r.catalog.Held()) {
+		text := fmt.Sprintf("%s, so this later moment may lack keys. %s", l, l.Advice(r.target.String()))
+		switch {
+		case l.Follows(r.dataMoment()):
+		case r.At.IsZero() && r.Merge && r.m.Cluster == r.id:
+			return fmt.Errorf("%s\nTo restore the newest moment all the same, add --at %s", text, archive.Stamp(r.point.Moment))
+		default:
+			r.Say("warning: " + text)
+		}
+	}
+	return nil
 }
 
 func (r *restoring) whole() bool { return len(r.Prefix) == 0 && len(r.ToPrefix) == 0 }
 
 // prepare does everything before the first write. It returns the number of keys to restore from each partition.
 func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
-	if err := r.open(ctx); err != nil || r.NoKeys {
+	switch err := r.open(ctx); {
+	case err != nil || r.NoKeys && !r.Tokens:
 		return nil, err
+	case r.NoKeys:
+		return nil, r.readSegments(ctx)
 	}
 	raise, err := r.mustRaise(ctx, r.m)
 	if err == nil {
@@ -135,7 +183,7 @@ func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
 	case err != nil:
 		return nil, err
 	case sum(counts) == 0:
-		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", archive.Stamp(r.point.Moment), withPrefix(r.Prefix))
+		return nil, fmt.Errorf("the backup of %s has no keys%s: --at selects an earlier one", archive.Stamp(r.dataMoment()), withPrefix(r.Prefix))
 	case raise && r.DryRun:
 		r.Say("the restore would first raise the versions of this cluster")
 	case raise:
@@ -176,8 +224,17 @@ func (r *restoring) open(ctx context.Context) (err error) {
 	if !r.m.Encrypted() && !r.SecretKeys.Empty() {
 		r.Say(fmt.Sprintf("the backup of %s is not encrypted", archive.Stamp(r.point.Moment)))
 	}
-	r.settings, err = r.checkSettings(ctx, r.m)
-	return err
+	if r.m.Source != 0 { // a cluster that is no standby at its backup is none later
+		cut, err := r.catalog.CutOf(ctx, r.point, r.m)
+		if ignoreDamage(err) != nil { // the restore reports damage with the last good moment
+			return err
+		}
+		r.source = cut.Source
+	}
+	if r.settings, err = r.checkSettings(ctx, r.m); err != nil {
+		return err
+	}
+	return r.checkLosses()
 }
 
 // count reads and checks the keys of the range. It ignores what earlier checks have found, because the range may not need
@@ -224,12 +281,14 @@ func (r *restoring) resume(ctx context.Context, notes *kringv1.BackupNotes) erro
 			advice = fmt.Sprintf("%s does not have that backup. Give the target that has it", r.target)
 		case !bytes.Equal(n.GetOptions(), r.Hash()):
 			advice = "resume it with its --prefix, --overwrite and --extend-ttl"
+		case r.At.IsZero() && n.GetInherited():
+			advice = "restored coordinators cannot know whether it has ended since. To resume it, give --at " + archive.Stamp(moment)
 		case !r.At.IsZero() && !moment.Equal(r.point.Moment):
 			advice = "resume it with --at " + archive.Stamp(moment)
 		}
 		if advice != "" {
-			return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s, or run "+
-				"'kring restore --abandon --to-prefix %q'", archive.Stamp(moment), advice, r.ToPrefix)
+			return fmt.Errorf("a restore of these keys from the backup of %s is not finished: %s. Or forget it:\n"+
+				"kring restore --abandon --to-prefix %s", archive.Stamp(moment), advice, wording.ShellWord(string(r.ToPrefix)))
 		}
 		r.point, r.resumes, r.first = earlier, true, int(n.GetDone())
 		r.Say(fmt.Sprintf("resuming the restore of %s after %d of %d partitions", archive.Stamp(moment), n.GetDone(), n.GetPartitions()))

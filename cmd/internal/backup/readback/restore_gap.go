@@ -24,15 +24,19 @@ func (g *Gap) String() string {
 
 // checkGap warns if the point lies long before At, unless the keys provably had the same state at both times.
 func (r *restoring) checkGap(ctx context.Context) error {
-	if r.NoKeys || r.At.Sub(r.point.Moment) <= archive.MaxPause {
+	if r.NoKeys || r.At.Sub(r.dataMoment()) <= archive.MaxPause {
 		return nil
 	}
-	if idle, err := r.provablyIdle(ctx); err != nil || idle {
-		return err
+	accept := "omit --fail-on-gap" // the logs of a standby say nothing about the writes of its source
+	if r.source == 0 {
+		if idle, err := r.provablyIdle(ctx); err != nil || idle {
+			return err
+		}
+		accept = "give --at " + archive.Stamp(r.point.Moment)
 	}
-	r.gap = &Gap{From: r.point.Moment, To: r.At.UTC()}
+	r.gap = &Gap{From: r.dataMoment(), To: r.At.UTC()}
 	if r.FailOnGap {
-		return fmt.Errorf("%s. To accept that, give --at %s", r.gap, archive.Stamp(r.point.Moment))
+		return fmt.Errorf("%s. To accept that, %s", r.gap, accept)
 	}
 	r.Say("warning: " + r.gap.String())
 	return nil
@@ -41,13 +45,11 @@ func (r *restoring) checkGap(ctx context.Context) error {
 // provablyIdle reports whether the logs have stayed at the point's positions until after At. The next backup can prove that.
 // So can the cluster itself, which matters because an idle continuous backup writes a segment only every few minutes.
 func (r *restoring) provablyIdle(ctx context.Context) (bool, error) {
-	positions := r.m.Partitions
-	if r.point.Last != (archive.SegmentName{}) {
-		var err error
-		if positions, _, err = r.catalog.PositionsAfter(ctx, r.point.Chain, r.point.Last); err != nil {
-			return false, ignoreDamage(err) // the restore reports it with the last good moment
-		}
+	cut, err := r.catalog.CutOf(ctx, r.point, r.m)
+	if err != nil {
+		return false, ignoreDamage(err) // the restore reports it with the last good moment
 	}
+	positions := cut.Positions
 	if i := slices.IndexFunc(r.catalog.Backups, func(i *archive.Info) bool { return i.Manifest != nil && i.Moment.After(r.At) }); i >= 0 {
 		next := r.catalog.Backups[i].Manifest
 		return next.Cluster == r.m.Cluster && next.Rank().After(r.m.Rank()) && slices.EqualFunc(positions, next.Partitions, func(p, q archive.Position) bool {

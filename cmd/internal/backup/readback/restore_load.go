@@ -69,7 +69,7 @@ func (r *restoring) load(ctx context.Context, counts []int64, result *Restored) 
 func (r *restoring) newLoader(counts []int64, result *Restored) *loader {
 	l := &loader{restoring: r, total: sum(counts), restored: make([]bool, len(counts)), result: *result}
 	if r.ExtendTTL {
-		l.age = uint64(max(time.Since(r.point.Moment).Milliseconds(), 0))
+		l.age = uint64(max(time.Since(r.dataMoment()).Milliseconds(), 0))
 	}
 	return l
 }
@@ -98,7 +98,7 @@ func (l *loader) interrupted(ctx context.Context, err error) error {
 		l.Say("the coordinators did not note the last progress: the next run repeats some keys")
 	}
 	var at string
-	if moment := l.result.Moment; !l.At.IsZero() && !l.At.Equal(moment) { // an age selects another backup later
+	if moment := l.point.Moment; !l.At.IsZero() && !l.At.Equal(moment) { // an age selects another backup later
 		at = ", with --at " + archive.Stamp(moment)
 	}
 	return fmt.Errorf("%w\nThe restore is not complete: %d of %d partitions are done, and this run has written at least %d keys. "+

@@ -43,7 +43,7 @@ func (r *restoring) readSegments(ctx context.Context) (err error) {
 	reading.visit = func(n archive.SegmentName, pages []archive.LogPage) error {
 		for _, p := range pages {
 			for _, rec := range p.Records {
-				if !slices.ContainsFunc(prefixes, func(prefix []byte) bool { return bytes.HasPrefix(rec.Key, prefix) }) {
+				if r.NoKeys || !slices.ContainsFunc(prefixes, func(prefix []byte) bool { return bytes.HasPrefix(rec.Key, prefix) }) {
 					continue
 				}
 				if err := r.spool.add(p.Partition, rec); err != nil {
@@ -60,6 +60,9 @@ func (r *restoring) readSegments(ctx context.Context) (err error) {
 	}
 	if last != r.point.Last {
 		return archive.Interrupted(archive.Damagef(r.point.Last.String(), "it is missing"), reading.lastGood)
+	}
+	if r.settings != nil && len(reading.tokens.GetTokens()) > 0 { // the backup's list may have tokens that were revoked since
+		r.settings.Tokens, r.settings.Open = reading.tokens.GetTokens(), false
 	}
 	return nil
 }

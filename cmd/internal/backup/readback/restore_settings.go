@@ -70,7 +70,7 @@ func (r *restoring) restoreLimits(ctx context.Context, s *archive.SavedSettings,
 			return err
 		}
 	}
-	result.Limits = true
+	result.Limits, result.LimitsMoment = true, r.m.Moment
 	for _, setting := range []struct {
 		flag      string
 		then, now any

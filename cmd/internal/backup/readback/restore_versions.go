@@ -6,10 +6,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -96,8 +99,7 @@ func RaiseVersions(ctx context.Context, c archive.Cluster, o archive.Common, hig
 			if occupied {
 				low = low[:min(len(low), (total+raisePart-1)/raisePart)]
 			}
-			above := highest + versionOffset(at.GetClusterId())
-			if err := c.RaiseVersions(ctx, &kringv1.RaiseVersionsRequest{ClusterId: at.GetClusterId(), Above: above, Partitions: low}); err != nil {
+			if err := raise(ctx, c, at.GetClusterId(), low, highest+versionOffset(at.GetClusterId())); err != nil {
 				return err
 			}
 		}
@@ -105,4 +107,23 @@ func RaiseVersions(ctx context.Context, c archive.Cluster, o archive.Common, hig
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// raise asks the coordinators to raise partitions above a version, by steps that no backup takes for a loss. Partitions that no recovery
+// has touched share one request.
+func raise(ctx context.Context, c archive.Cluster, cluster string, partitions []*kringv1.BackupPosition, above uint64) error {
+	for _, p := range partitions {
+		above = max(above, p.GetSeq(), p.GetSeqFloor())
+	}
+	requests := make(map[uint64][]*kringv1.BackupPosition)
+	for _, p := range partitions {
+		own := role.LosslessAbove(p.GetSeqFloor(), above)
+		requests[own] = append(requests[own], p)
+	}
+	for _, own := range slices.Sorted(maps.Keys(requests)) {
+		if err := c.RaiseVersions(ctx, &kringv1.RaiseVersionsRequest{ClusterId: cluster, Above: own, Partitions: requests[own]}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

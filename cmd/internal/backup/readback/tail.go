@@ -20,6 +20,9 @@ var ErrGap = errors.New("the continuous backup has a gap")
 // ErrNotContinuous means that a target has no moment of a continuous backup.
 var ErrNotContinuous = errors.New("has no continuous backup")
 
+// ErrFirstBackup is ErrNotContinuous for a target in which a continuous backup has begun.
+var ErrFirstBackup = fmt.Errorf("%w yet, because its first backup is not complete", ErrNotContinuous)
+
 // Place is the place after a segment.
 type Place = kringv1.SegmentPlace
 
@@ -40,6 +43,7 @@ type Tail struct {
 	checked archive.Stretch     // where seqs is valid
 	broken  archive.SegmentName // was damaged at the last reading; zero: none
 	probed  probe
+	waiting time.Time // since when a gap may be one of files that are still in transfer; zero: there is none
 
 	StepBytes int // from which a step takes no further segment; 0: the default
 }
@@ -106,6 +110,12 @@ func (t *Tail) readNewest(ctx context.Context, sizes map[string]int64) (*archive
 			}
 		}
 	}
+	switch claims, err := t.target.ListAfter(ctx, "", archive.ContinuousClaims.Name(0), ""); {
+	case err != nil:
+		return nil, err
+	case len(claims) > 0:
+		return nil, fmt.Errorf("%s %w", t.target, ErrFirstBackup)
+	}
 	return nil, fmt.Errorf("%s %w: run 'kring backup TARGET --continuous' at the source, and wait for its first backup", t.target, ErrNotContinuous)
 }
 
@@ -136,6 +146,10 @@ type Reading struct {
 	Applied  *Place    // they have all changes up to this cut
 	Applying *Place    // they may have changes up to this cut; nil: none after Applied
 	Moment   time.Time // of Applied
+	Loaded   Loaded
+	// Patience is how long the reader waits for missing files before they count as a gap. A copy of a target may receive a manifest
+	// before the segments that lead to it.
+	Patience time.Duration
 }
 
 // End says how far a reader has come, when no further cut can be read.
@@ -147,16 +161,45 @@ type End struct {
 }
 
 // Follow passes all changes after a state to visit, in order. It passes only those of cuts that are complete in the target. Its memory
-// does not depend on their number. Unless it returns an error, the reader then has the state of one cut.
+// does not depend on their number. Unless it returns an error, the reader then has the state of one cut. Before a held loss, it returns a Stop.
 func (t *Tail) Follow(ctx context.Context, from Reading, visit func(*Step) error) (End, error) {
 	if err := t.refresh(ctx); err != nil {
 		return End{}, err
 	}
-	end, err := t.follow(ctx, from, visit)
+	reached := from
+	end, err := t.follow(ctx, from, reached.track(visit))
 	if end.Problem != nil || errors.Is(err, ErrGap) { // pruning or a new backup may explain it
 		t.listed = time.Time{}
 	}
-	return end, err
+	if !errors.Is(err, ErrGap) || reached.Applied != from.Applied {
+		t.waiting = time.Time{}
+	}
+	if !errors.Is(err, ErrGap) {
+		return end, err
+	}
+	return t.atGap(ctx, reached, err, visit)
+}
+
+// track returns visit, and moves the reading with each step that visit accepts.
+func (r *Reading) track(visit func(*Step) error) func(*Step) error {
+	return func(s *Step) error {
+		if err := visit(s); err != nil {
+			return err
+		}
+		r.Applying = s.Toward
+		if s.Whole {
+			r.Applied, r.Applying, r.Moment = s.Toward, nil, s.Moment
+		}
+		return nil
+	}
+}
+
+func (r *Reading) liesOn(path []archive.Stretch) bool {
+	return onPath(path, r.Applied) && onPath(path, cmp.Or(r.Applying, r.Applied))
+}
+
+func (t *Tail) newStepper(from Reading, visit func(*Step) error) *stepper {
+	return &stepper{Tail: t, visit: visit, through: from.Applying, atCut: from.Applying == nil, place: from.Applied}
 }
 
 func (t *Tail) follow(ctx context.Context, from Reading, visit func(*Step) error) (End, error) {
@@ -166,10 +209,10 @@ func (t *Tail) follow(ctx context.Context, from Reading, visit func(*Step) error
 		return End{}, fmt.Errorf("%w: cluster %s has taken over the target", ErrGap, t.last.Base.Cluster)
 	case !t.leadsToEnd(path):
 		return End{}, fmt.Errorf("%w: it has begun again with a backup, or pruning has deleted the next segments", ErrGap)
-	case !onPath(path, from.Applied) || !onPath(path, cmp.Or(from.Applying, from.Applied)):
+	case !from.liesOn(path):
 		return End{}, fmt.Errorf("%w: a second process has continued it from an earlier moment", ErrGap)
 	}
-	s := &stepper{Tail: t, visit: visit, through: from.Applying, atCut: from.Applying == nil, place: from.Applied}
+	s := t.newStepper(from, visit)
 	end, err := s.run(ctx, path, int(from.Applied.GetSegments()))
 	beyond := end != archive.Stretch{Folder: s.place.GetFolder(), Count: int(s.place.GetSegments())}
 	switch {

@@ -25,6 +25,7 @@ type Base struct {
 	Place       *Place    // at which its segments begin
 	Partitions  int
 	Highest     uint64              // of its versions
+	Floors      uint64              // as in Loaded
 	Tokens      *kringv1.AccessList // nil: it has none, because no administrator took it
 	TokensStale bool
 	// Open checks the backup's files. walk passes each key of a partition to visit, which may keep it. It is safe for concurrent use.
@@ -60,7 +61,7 @@ func (t *Tail) Base(ctx context.Context, wanted, least time.Time) (*Base, error)
 	}
 	b := &Base{
 		Cluster: m.Cluster, Backup: m.Moment, Moment: archive.StateOf(m.Moment, m.Source), Place: &Place{Folder: m.Folder}, Partitions: len(m.Partitions),
-		Highest: m.HighestVersion(),
+		Highest: m.HighestVersion(), Floors: m.Floors(),
 	}
 	b.Open = func(ctx context.Context) (Walk, error) {
 		whole, err := t.intact(ctx, b.Backup)

@@ -81,7 +81,7 @@ func newKeysBackup() *cobra.Command {
 	flags.BoolVar(&f.take.Plain, "no-encryption", false, "do not encrypt, although the last backup in TARGET is encrypted")
 	flags.BoolVar(&f.take.TakeOver, "take-over", false, "continue the backups of another cluster, which this one replaces")
 	flags.BoolVar(&f.newTarget, "new-target", false, "begin again in a TARGET whose backups have disappeared")
-	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupChanges(), newBackupPrune(), newBackupDelete(), newBackupKeygen())
+	cmd.AddCommand(newBackupList(), newBackupVerify(), newBackupChanges(), newBackupPrune(), newBackupDelete(), newBackupRelease(), newBackupKeygen())
 	return cmd
 }
 
@@ -94,7 +94,7 @@ func (f *keysBackupFlags) run(cmd *cobra.Command, args []string) error {
 	case f.take.Plain && len(f.public.items) > 0:
 		return exit.Usagef("--encrypt-to and --no-encryption: give one of them")
 	case len(args) > 0 && looksLikeCommand(args[0], f.target.location != ""):
-		return exit.Usagef("%q is no command: there are 'kring backup list', verify, changes, prune, delete and keygen, and "+
+		return exit.Usagef("%q is no command: there are 'kring backup list', verify, changes, prune, delete, release and keygen, and "+
 			"'kring restore'; for a directory, write ./%[1]s", args[0])
 	}
 	interval := f.every
@@ -129,7 +129,7 @@ func looksLikeCommand(word string, hasTarget bool) bool {
 	guesses := strings.Fields(`check info show init run start stop now take make new add remove forget expire purge clean cleanup gc
 		compact snapshots stats inspect describe validate repair unlock resume cancel abort schedule mount diff copy sync get
 		version encrypt decrypt key history log logs stream follow continuous`)
-	return hasTarget || slices.Contains(guesses, strings.ToLower(word)) || len(config.Similar(word, []string{"changes", "prune", "delete", "keygen"})) > 0
+	return hasTarget || slices.Contains(guesses, strings.ToLower(word)) || len(config.Similar(word, []string{"changes", "prune", "delete", "release", "keygen"})) > 0
 }
 
 // backupRun is what one backup works with.

@@ -70,9 +70,13 @@ func inspectBackups(
 		if err == nil {
 			periods, err = readback.Periods(ctx, t, common, strict)
 		}
+		var held []archive.Loss
+		if err == nil {
+			held, err = readback.Held(ctx, t, common)
+		}
 		end()
 		if err == nil {
-			err = printBackups(cmd.OutOrStdout(), f.format, t, infos, periods)
+			err = printBackups(cmd.OutOrStdout(), f.format, t, infos, periods, held)
 		}
 		has := func(state string) bool {
 			return slices.ContainsFunc(infos, func(i archive.Info) bool { return i.State == state })
@@ -95,9 +99,9 @@ func inspectBackups(
 	return cmd
 }
 
-func printBackups(w io.Writer, format string, t target.Target, infos []archive.Info, periods []readback.Period) error {
+func printBackups(w io.Writer, format string, t target.Target, infos []archive.Info, periods []readback.Period, held []archive.Loss) error {
 	if format == output.JSON {
-		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods})
+		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods, "held": held})
 	}
 	if len(infos) == 0 {
 		_, err := fmt.Fprintln(w, "no backups in", t)
@@ -121,13 +125,24 @@ func printBackups(w io.Writer, format string, t target.Target, infos []archive.I
 		}
 		rows = append(rows, []string{moment, age, i.Kind, output.Size(uint64(i.NewBytes)), output.Size(uint64(i.Bytes)), state})
 	}
-	if err := output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows); err != nil || len(periods) == 0 {
+	if err := output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows); err != nil {
 		return err
 	}
-	return printPeriods(w, periods)
+	if err := printPeriods(w, periods); err != nil {
+		return err
+	}
+	for _, l := range slices.Backward(held) {
+		if _, err := fmt.Fprintf(w, "\nheld: %s. %s\n", l, l.Advice(t.String())); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func printPeriods(w io.Writer, periods []readback.Period) error {
+	if len(periods) == 0 {
+		return nil
+	}
 	var rows [][]string
 	for len(periods) > 0 {
 		p, count, apart := periods[0], 1, time.Duration(0)
@@ -137,7 +152,7 @@ func printPeriods(w io.Writer, periods []readback.Period) error {
 			apart, p.To = max(apart, periods[count].From.Sub(p.To)), periods[count].To
 			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Span(apart))
 		}
-		rows = append(rows, []string{archive.Stamp(p.From), archive.Stamp(p.To), output.Span(p.To.Sub(p.From)), state})
+		rows = append(rows, []string{archive.Stamp(p.From), archive.Stamp(p.To), output.Span(p.To.Sub(p.From)), state + describeLoss(p.Follows)})
 		periods = periods[count:]
 	}
 	if _, err := fmt.Fprintln(w); err != nil {
@@ -158,5 +173,12 @@ func describeContents(i *archive.Info) (text string) {
 	if !i.Source.IsZero() {
 		text += ", of a standby with its source's keys of " + archive.Stamp(i.Source)
 	}
-	return text
+	return text + describeLoss(i.Follows)
+}
+
+func describeLoss(kind string) string {
+	if kind == "" {
+		return ""
+	}
+	return ", after " + archive.Cause(kind)
 }

@@ -25,11 +25,12 @@ those of UTC, and count only if they have a backup. The command works in a full 
 The seconds of a continuous backup stay for the whole time of --keep-within, and from the oldest backup of --keep on.
 So does the earlier backup that they need.
 
-The backup of an unfinished restore stays. Before the command deletes a backup, it reads enough of a remaining one to
+The backup of an unfinished restore stays. So does the last moment before a loss, until 'kring backup release'.
+Before the command deletes a backup, it reads enough of a remaining one to
 know that the last intact backup stays. It needs no secret key.`
 
 const backupDeleteHelp = `Delete the backup of one MOMENT from 'kring backup list', and the files that no other backup needs. Later increments stay
-complete. The command refuses the last intact backup, and the backup of an unfinished restore.
+complete. The command refuses the last intact backup, a held one, and the backup of an unfinished restore.
 
 The word unfinished as MOMENT deletes the backup that was interrupted.`
 

@@ -39,7 +39,8 @@ cluster first, which needs an administrator. Otherwise a token needs --write for
 
 With --follow, an empty cluster becomes a standby: it loads a continuous backup, and then applies the changes of every
 second, until a signal ends this process, the applier. A standby serves reads, and refuses writes. 'kring status' shows
-its lag. The same command resumes on any machine, and takes over from an earlier one. It only reads TARGET.
+its lag. The same command resumes on any machine, and takes over from an earlier one. It only reads TARGET. If the source
+loses writes, the standby keeps its keys until 'kring backup release'.
 
 --promote makes a standby a normal cluster, with the keys of the newest moment in TARGET. It may be repeated. Before a
 planned switch, run 'kring readonly on' at the source. With --fail-on-gap, the promotion fails unless the source is
@@ -181,6 +182,9 @@ func describeRestored(r *readback.Restored, o *readback.RestoreOptions) string {
 	if r.DryRun {
 		text = "would restore the backup of " + archive.Stamp(r.Moment)
 	}
+	if !r.Saved.IsZero() {
+		text += ", which a standby had from its source"
+	}
 	if r.Gap != nil {
 		text += "\nnot restored: the writes from then until " + archive.Stamp(r.Gap.To)
 	}
@@ -189,6 +193,9 @@ func describeRestored(r *readback.Restored, o *readback.RestoreOptions) string {
 	}
 	if r.Limits {
 		text += "\nsettings: the limits of 'kring rebalance'"
+		if !r.LimitsMoment.IsZero() && !r.LimitsMoment.Equal(r.Moment) {
+			text += " of " + archive.Stamp(r.LimitsMoment)
+		}
 	}
 	if len(r.Tokens) > 0 {
 		text += "\ntokens: " + strings.Join(r.Tokens, ", ") + " (revoke again those that you revoked after the backup)"
@@ -198,6 +205,10 @@ func describeRestored(r *readback.Restored, o *readback.RestoreOptions) string {
 	}
 	if r.Continues {
 		text += fmt.Sprintf("\nthis cluster can continue the backups in %s; its first one is full", r.Target)
+	}
+	for _, l := range r.Held {
+		text += "\nthis is the last moment before a loss. When the cluster has all keys that it needs, let pruning and standbys continue:\n" +
+			l.ReleaseCommand(r.Target)
 	}
 	return text
 }

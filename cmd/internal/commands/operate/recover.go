@@ -36,7 +36,10 @@ shows. New versions begin 2^32 above the highest known one, so that no version i
 copy returns later, it receives the new state, and its own is discarded.
 
 Partitions without any copy on a reachable node stay as they are, unless you give --accept-empty: then they start
-empty. A damaged data directory may still hold a copy: see 'kring recover salvage'.`
+empty. A damaged data directory may still hold a copy: see 'kring recover salvage'.
+
+At the end, the command prints the 'kring restore' that brings missing keys back from a backup. Pruning keeps that
+moment, and standbys stop there, until 'kring backup release'.`
 
 // recoverOptions are the flags of kring recover, except those of every client, and its input and output.
 type recoverOptions struct {
@@ -91,9 +94,13 @@ type calls = func(do func(ctx context.Context, c *rest.Client) error) error
 func (o *recoverOptions) run(call calls) error {
 	var offline *api.Offline
 	var overrides []api.Override
+	var remedy string
 	err := call(func(ctx context.Context, c *rest.Client) (err error) {
 		if offline, err = o.look(ctx, c); err == nil && !o.dry {
 			overrides, err = o.choose(ctx, c, offline)
+		}
+		if err == nil && len(overrides) > 0 {
+			remedy, err = askWayBack(ctx, c, offline)
 		}
 		return err
 	})
@@ -114,7 +121,7 @@ func (o *recoverOptions) run(call calls) error {
 	if err := o.confirm(len(overrides)); err != nil {
 		return err
 	}
-	return call(func(ctx context.Context, c *rest.Client) error { return o.decide(ctx, c, overrides) })
+	return call(func(ctx context.Context, c *rest.Client) error { return o.decide(ctx, c, overrides, remedy) })
 }
 
 func (o *recoverOptions) look(ctx context.Context, c *rest.Client) (*api.Offline, error) {
@@ -240,8 +247,9 @@ func (o *recoverOptions) confirm(count int) error {
 	return nil
 }
 
-// decide sends the overrides to the gateway, and waits until the recovered partitions serve.
-func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides []api.Override) error {
+// decide sends the overrides to the gateway, and waits until the recovered partitions serve. It prints remedy if it has
+// dropped any copy.
+func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides []api.Override, remedy string) error {
 	done := &api.Overridden{}
 	var failed []error
 	for some := range slices.Chunk(overrides, o.overridesAtATime) {
@@ -268,7 +276,16 @@ func (o *recoverOptions) decide(ctx context.Context, c *rest.Client, overrides [
 			text = wording.Plural(len(decided), "partition") + " back; the copies that are missing are being made now: kring wait --healthy"
 		}
 	}
-	return errors.Join(append([]error{o.print(done, text)}, failed...)...)
+	failed = append([]error{o.print(done, text)}, failed...)
+	if len(decided) > 0 && remedy != "" {
+		w := o.out
+		if o.format == output.JSON {
+			w = o.forPeople
+		}
+		_, err := fmt.Fprintln(w, remedy)
+		failed = append(failed, err)
+	}
+	return errors.Join(failed...)
 }
 
 // serving returns a lookup that succeeds when the partitions have no problem except missing copies, whose

@@ -219,7 +219,7 @@ func TestRecoverTellsWhatWasRefused(t *testing.T) {
 	o := &recoverOptions{format: "table", out: &out, overridesAtATime: 10}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	err = o.decide(ctx, c, []api.Override{{Partition: 4, Node: "n4"}, {Partition: 7, Node: "n3"}})
+	err = o.decide(ctx, c, []api.Override{{Partition: 4, Node: "n4"}, {Partition: 7, Node: "n3"}}, "")
 	require.EqualError(t, err, "partition 4: node n4 is not well")
 	require.Contains(t, out.String(), "partition 7: led by n3")
 	require.Contains(t, out.String(), "1 partition back")
@@ -235,4 +235,14 @@ func TestRecoverFlags(t *testing.T) {
 	for _, text := range []string{"are LOST", "--dry-run", "--accept-empty", "--partition", "with their data directories"} {
 		require.Contains(t, out, text)
 	}
+}
+
+func TestWayBackNamesATimeInTheOutage(t *testing.T) {
+	at := func(second int) time.Time { return time.Date(2026, 11, 22, 10, 0, second, 0, time.UTC) }
+	offline := &api.Offline{Partitions: []api.OfflinePartition{{Since: at(1)}, {Since: at(9)}}}
+	c := &api.Cluster{Backups: &api.Backups{Streams: []api.Stream{{Target: "/old", Saved: at(2)}, {Target: "/my backups", Saved: at(5)}}}}
+	require.Contains(t, wayBack(c, nil, offline), "\nkring restore '/my backups' --merge --at 2026-11-22T10:00:09.000Z\n")
+	replaced := []api.Node{{Report: &api.Report{Started: at(20)}}}
+	require.Contains(t, wayBack(new(api.Cluster), replaced, offline), "\nkring restore TARGET --merge --at 2026-11-22T10:00:20.000Z\n")
+	require.NotContains(t, wayBack(&api.Cluster{Standby: new(api.Standby)}, nil, offline), "kring restore")
 }

@@ -1,0 +1,118 @@
+package archive
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/kringdb/kring/internal/wording"
+)
+
+// Kinds of losses.
+const (
+	Recovery = "recovery" // an operator has dropped the in-sync copies of partitions
+	Rollback = "rollback" // disks were set back
+)
+
+// Loss says that the cluster has lost writes which the target has. Each later manifest repeats it until an operator releases it. So
+// a reader that sees any backup after the loss also sees the loss. Until the release, the moment Before is held: pruning keeps it,
+// and a standby does not pass it.
+type Loss struct {
+	Kind   string    `json:"kind"`
+	Before time.Time `json:"before"`                  // the last moment before the loss; it identifies the loss
+	Backup time.Time `json:"backup"`                  // with which a restore of Before begins
+	Source int64     `json:"source_moment,omitempty"` // of Before, as in CutFacts
+	After  time.Time `json:"after,omitzero"`          // the moment of the keys in the first backup after the loss
+}
+
+// Cause describes a kind of loss.
+func Cause(kind string) string {
+	if kind == Recovery {
+		return "a forced recovery"
+	}
+	return "a rollback of disks"
+}
+
+// Follows reports whether the loss came after the keys of a moment. The clock may have gone back with the disks.
+func (l Loss) Follows(moment time.Time) bool {
+	return moment.Before(l.After) || !moment.After(StateOf(l.Before, l.Source))
+}
+
+func (l Loss) String() string {
+	return fmt.Sprintf("%s has dropped writes that the cluster had at %s", Cause(l.Kind), Stamp(StateOf(l.Before, l.Source)))
+}
+
+// RestoreCommand returns the command that brings the lost keys back from a target.
+func (l Loss) RestoreCommand(location string) string {
+	return fmt.Sprintf("kring restore %s --merge --at %s", wording.ShellWord(location), Stamp(l.Before))
+}
+
+// ReleaseCommand returns the command that releases the loss in a target.
+func (l Loss) ReleaseCommand(location string) string {
+	return fmt.Sprintf("kring backup release %s %s", wording.ShellWord(location), Stamp(l.Before))
+}
+
+// Advice says what an operator can do about the loss. Each command has a line of its own.
+func (l Loss) Advice(location string) string {
+	return fmt.Sprintf("To bring the missing keys back into that cluster, run:\n%s\nAfter that, or to do without them, let pruning and standbys continue:\n%s",
+		l.RestoreCommand(location), l.ReleaseCommand(location))
+}
+
+// ReleaseMarker returns the name of the file that releases the loss of a moment.
+func ReleaseMarker(before time.Time) string { return fmt.Sprint(ReleasedPrefix, before.UnixMilli()) }
+
+// ReleasedSince reports whether a listing has the marker of a release for a moment from since on.
+func ReleasedSince(sizes map[string]int64, since time.Time) bool {
+	for name := range sizes {
+		millis, err := strconv.ParseInt(strings.TrimPrefix(name, ReleasedPrefix), 10, 64)
+		if err == nil && name == ReleaseMarker(TimeOf(millis)) && millis >= since.UnixMilli() {
+			return true
+		}
+	}
+	return false
+}
+
+// Held returns the losses that a listing has no marker of a release for.
+func Held(losses []Loss, sizes map[string]int64) []Loss {
+	return slices.DeleteFunc(append([]Loss{}, losses...), func(l Loss) bool { return Listed(sizes, ReleaseMarker(l.Before)) })
+}
+
+// Held returns the losses that no operator has released, oldest first.
+func (c *Catalog) Held() []Loss {
+	if info := c.LossRecord(); info != nil {
+		return Held(info.Manifest.Losses, c.Sizes)
+	}
+	return []Loss{}
+}
+
+// LossRecord returns the backup whose list of losses counts; nil: there is none. Older releases do not repeat the list.
+func (c *Catalog) LossRecord() *Info {
+	for _, info := range slices.Backward(c.Backups) {
+		if info.Manifest != nil && info.Manifest.Losses != nil {
+			return info
+		}
+	}
+	return nil
+}
+
+// follows returns the kind of the loss that came between the backup and the one before; empty: none did.
+func (m *Manifest) follows() string {
+	if n := len(m.Losses); n > 0 && m.Losses[n-1].After.Equal(StateOf(m.Moment, m.Source)) {
+		return m.Losses[n-1].Kind
+	}
+	return ""
+}
+
+// NewestPoint returns the last moment of a chain that can be restored, as far as names show.
+func (c *Catalog) NewestPoint(ctx context.Context, ch Chain) (p Point, _ error) {
+	for s, err := range c.Spans(ctx, ch) {
+		if err != nil || s.Problem != nil {
+			return p, err
+		}
+		p = Point{Moment: s.To, Backup: ch.Base.Moment, Chain: ch, Last: s.last}
+	}
+	return p, nil
+}

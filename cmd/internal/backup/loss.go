@@ -1,0 +1,206 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/role"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+// A backup compares the cluster with the newest moments of the target, before it copies and again before it completes. If the cluster
+// has lost a write that the target has, the manifest says so. Without evidence, there is no loss: after a long pause and a restart, no
+// log proves anything.
+
+// end is a newest moment of a target.
+type end struct {
+	archive.Point
+	archive.Cut
+	base *archive.Manifest
+}
+
+// ends returns the moments that may have writes which no other moment has: the end of the continuous backup, and the last backup.
+func (r *taker) ends(ctx context.Context, c *archive.Catalog) (all []end, err error) {
+	proven := r.atCut != nil && r.atCut.continuous.begun() // each cut of a period continues the one before
+	if !proven && len(archive.Folders(c.Sizes)) > 0 {
+		if c, err = archive.ReadCatalog(ctx, r.target, r.Common, time.Time{}); err != nil {
+			return nil, err
+		}
+	}
+	intact := complete(c.Backups)
+	if len(intact) == 0 || intact[len(intact)-1].Cluster != r.id {
+		return nil, nil
+	}
+	last := intact[len(intact)-1]
+	alone := end{
+		Point: archive.Point{Moment: last.Moment, Backup: last.Moment}, base: last.Manifest,
+		Cut: archive.Cut{Positions: last.Manifest.Partitions, Source: last.Manifest.Source},
+	}
+	ch, ok := c.LastChain()
+	switch {
+	case proven && last.Manifest.Folder != "":
+		return nil, nil
+	case proven || !ok || ch.Base.State != archive.Complete:
+		return []end{alone}, nil
+	}
+	chained := end{base: ch.Base.Manifest}
+	if chained.Point, err = c.NewestPoint(ctx, ch); err != nil {
+		return nil, err
+	}
+	if ch.Base != last && !chained.Moment.After(last.Moment) {
+		return []end{alone}, nil
+	}
+	chained.Cut, err = c.CutOf(ctx, chained.Point, chained.base)
+	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, target.ErrArchived) { // the moments before the damage still count
+		chained.Cut, err = c.CutOf(ctx, archive.Point{}, chained.base)
+	}
+	if ch.Base == last {
+		return []end{chained}, err
+	}
+	return []end{chained, alone}, err
+}
+
+// findLoss adds a loss to r.losses if it finds a new one, and reports that.
+func (r *taker) findLoss(ctx context.Context, c *archive.Catalog) (bool, error) {
+	ends, err := r.ends(ctx, c)
+	if err != nil || len(ends) == 0 {
+		return false, err
+	}
+	at, err := r.cluster.Positions(ctx, false) // after the ends, which a continuous backup may be moving
+	if err != nil {
+		return false, err
+	}
+	for _, e := range ends {
+		known := slices.ContainsFunc(r.losses, func(l archive.Loss) bool { return l.Before.Equal(e.Moment) })
+		if known || archive.Listed(c.Sizes, archive.ReleaseMarker(e.Moment)) || at.GetClusterId() != r.id || len(at.GetPartitions()) != len(e.Positions) {
+			continue
+		}
+		kind, err := r.compare(ctx, e, at)
+		if err != nil {
+			return false, err
+		}
+		if kind != "" {
+			r.losses = append(r.losses, archive.Loss{Kind: kind, Before: e.Moment, Backup: e.Backup, Source: e.Source})
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// compare returns the kind of the loss between an end and the positions at; empty: nothing shows one.
+func (r *taker) compare(ctx context.Context, e end, at *kringv1.BackupPositions) (kind string, _ error) {
+	for i, now := range at.GetPartitions() {
+		switch p := &e.Positions[i]; {
+		case now.GetSeqFloor() > p.Floor && !role.Lossless(p.Floor, now.GetSeqFloor()):
+			return archive.Recovery, nil
+		case now.GetSeqFloor() < p.Floor || now.GetSeq() < p.Seq || now.GetEpoch() < p.Epoch:
+			kind = archive.Rollback
+		}
+	}
+	if kind != "" {
+		return kind, nil
+	}
+	var differs, unproven atomic.Bool
+	err := archive.Each(ctx, r.Parallel, len(e.Positions), func(ctx context.Context, i int) error {
+		p, now := &e.Positions[i], at.Partitions[i]
+		if differs.Load() || p.Mark != nil && p.SamePrimary(now) {
+			return nil
+		}
+		proven, refuted, err := r.askLog(ctx, p.DecodedMark(), now)
+		differs.CompareAndSwap(false, refuted)
+		unproven.CompareAndSwap(false, !proven)
+		return err
+	})
+	if err == nil && (differs.Load() || unproven.Load() && r.forgotten(e, at)) {
+		kind = archive.Rollback
+	}
+	return kind, err
+}
+
+// askLog asks a primary for the entry of a mark, which may be nil. If its log no longer reaches back, the mark is neither proven nor refuted.
+func (r *taker) askLog(ctx context.Context, mark *kringv1.BackupMark, at *kringv1.BackupPosition) (proven, refuted bool, _ error) {
+	if mark.GetFingerprint() == 0 || mark.GetSeq() <= at.GetSeqFloor() {
+		return false, false, nil
+	}
+	if mark.GetSeq() > at.GetSeq() {
+		return false, true, nil
+	}
+	req := &kringv1.ReadPageRequest{
+		ClusterId: r.id, Partition: at.GetPartition(), Log: true, Urgent: true, Since: mark.GetSeq() - 1, Until: mark.GetSeq(), Mark: mark,
+	}
+	for { // if the primary rejects the mark, a second request shows whether it has another entry of that number
+		switch resp, err := r.cluster.ReadPage(ctx, req); {
+		case err != nil:
+			return false, false, err
+		case resp.GetPostponed():
+		case req.Mark == nil:
+			return false, !resp.GetTrimmed(), nil
+		case !resp.GetUnproven():
+			return true, false, nil
+		default:
+			req.Mark = nil
+		}
+	}
+}
+
+// forgotten reports whether all nodes have restarted since an end, and the coordinators do not remember it although nobody has restored
+// them. Their disks were then probably set back together.
+func (r *taker) forgotten(e end, at *kringv1.BackupPositions) bool {
+	restored := ring.Epoch(at.Partitions[0].GetEpoch()).Restores() != e.Positions[0].Restores
+	if restored || !e.base.Starts.AllEnded(r.starts) || e.Moment.UnixMilli() > at.GetUnixMillis() {
+		return false
+	}
+	notes, err := r.notes()
+	if err != nil {
+		r.Say(fmt.Sprintf("cannot ask the coordinators whether disks were set back: %v", err))
+		return false
+	}
+	remembered := max(notes.GetNewestUnixMillis(), notes.GetStreamUnixMillis())
+	for _, n := range notes.GetStreams() {
+		remembered = max(remembered, n.GetSavedUnixMillis())
+	}
+	wanted := e.Moment
+	if notes.GetStreamUnixMillis() == 0 { // an operator may have abandoned the continuous backup
+		wanted = e.Backup
+	}
+	return archive.TimeOf(remembered).Before(wanted.Add(-archive.ClockSlack))
+}
+
+// noteLossEarly saves a loss in the checkpoint, because the logs that show it may be gone when a later run completes the backup.
+func (r *taker) noteLossEarly(ctx context.Context, w *writer, c *archive.Catalog) error {
+	found, err := r.findLoss(ctx, c)
+	w.m.Losses = r.losses
+	if !found {
+		return err
+	}
+	return w.writeCheckpoint(ctx)
+}
+
+// addLosses gives a manifest the held losses. A standby has lost nothing once it has reached the same moment of its source again.
+func (r *taker) addLosses(ctx context.Context, m *archive.Manifest, c *archive.Catalog) error {
+	_, err := r.findLoss(ctx, c)
+	m.Losses = slices.DeleteFunc(archive.Held(r.losses, c.Sizes), func(l archive.Loss) bool { return l.Source != 0 && m.Source >= l.Source })
+	return err
+}
+
+// Release ends the hold on the last moment before a loss, and reports whether the target has held it. It may be repeated. If the target
+// holds nothing, it accepts any moment before the last backup, because a standby may have found a loss that no backup records.
+func Release(ctx context.Context, t target.Target, o archive.Common, before time.Time) (held bool, _ error) {
+	c, err := archive.ReadCatalog(ctx, t, o, time.Now())
+	if err != nil || archive.Listed(c.Sizes, archive.ReleaseMarker(before)) {
+		return false, err
+	}
+	losses := c.Held()
+	held = slices.ContainsFunc(losses, func(l archive.Loss) bool { return l.Before.Equal(before) })
+	if !held && (len(losses) > 0 || c.Last() == nil || !before.Before(c.Last().Moment)) {
+		return false, fmt.Errorf("%s has %w that holds the moment %s: 'kring backup list' shows the held moments", t, archive.ErrNoBackup, archive.Stamp(before))
+	}
+	return held, archive.PutOnce(ctx, t, archive.ReleaseMarker(before), nil)
+}

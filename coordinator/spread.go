@@ -1,0 +1,46 @@
+package coordinator
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/internal/backoff"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+const (
+	// spreadPatience is how long a change of the settings waits for the nodes. It covers the time until a silent node is declared down.
+	spreadPatience = 4 * time.Second
+	spreadEvery    = 20 * time.Millisecond
+)
+
+// awaitNodes returns nil when every node that is not down obeys the present settings. The others get them before they serve again.
+func (h *heartbeats) awaitNodes(ctx context.Context, table func() *ring.Table) error {
+	ctx, cancel := context.WithTimeout(ctx, spreadPatience)
+	defer cancel()
+	keepsOwn := func(c *kringv1.Concern) bool { return c.GetKind() == string(concern.SetBack) }
+	for version := table().Version; ; {
+		var lagging []string
+		for _, m := range table().Members {
+			b, heard := h.node(&m)
+			switch gone := m.State == ring.MemberDown || m.State == ring.MemberDraining && h.age(&m, time.Now()) > h.silentAfter; {
+			case gone:
+			case !heard || b.tableVersion < version:
+				lagging = append(lagging, string(m.Node))
+			case slices.ContainsFunc(b.concerns, keepsOwn):
+				return kverr.Newf(kverr.Conflict, "node %s has later settings than the coordinators, and keeps its own: see kring status", m.Node)
+			}
+		}
+		if len(lagging) == 0 {
+			return nil
+		}
+		if !backoff.Pause(ctx, spreadEvery) {
+			return kverr.Newf(kverr.Unavailable, "the change is decided, but some nodes have not confirmed it (%s): see kring status, and repeat the command",
+				shortList(lagging))
+		}
+	}
+}

@@ -1,0 +1,36 @@
+package coordinator
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
+)
+
+func TestChangeOfTheSettingsIsDoneOnlyIfTheNodesObey(t *testing.T) {
+	for name, c := range map[string]struct {
+		state ring.MemberState
+		beat  beat
+		fails string
+	}{
+		"obeys":         {ring.MemberUp, beat{tableVersion: 5}, ""},
+		"is down":       {ring.MemberDown, beat{tableVersion: 4}, ""},
+		"lags":          {ring.MemberUp, beat{tableVersion: 4}, "have not confirmed"},
+		"keeps its own": {ring.MemberUp, beat{tableVersion: 5, concerns: []*kringv1.Concern{{Kind: string(concern.SetBack)}}}, "keeps its own"},
+	} {
+		h, table := newHeartbeats(time.Second, time.Second, 0), &ring.Table{Version: 5, Members: []ring.Member{{Node: "n1", State: c.state}}}
+		h.nodes["n1"] = c.beat
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := h.awaitNodes(ctx, func() *ring.Table { return table }); c.fails == "" {
+			require.NoError(t, err, name)
+		} else {
+			require.ErrorContains(t, err, c.fails, name)
+		}
+	}
+}

@@ -1,0 +1,18 @@
+package store
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/ring"
+)
+
+func TestSettingsKeepTheirRevision(t *testing.T) {
+	for _, fence := range []ring.Fence{{}, {Number: 7, Mode: ring.FenceStandby}} {
+		s := ring.Settings{ClusterID: "c", Partitions: 4, Replicas: 2, MinInSync: 1, Level: ring.NewestLevel, Revision: 1 << 50, Fence: fence}
+		read, err := decodeSettings(encodeSettings(s))
+		require.NoError(t, err)
+		require.Equal(t, s, read)
+	}
+}
