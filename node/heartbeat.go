@@ -84,7 +84,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		n.pins.sweep(n.self(), t, next.at)
 		req.TableVersion, req.PartitionsAhead = t.Version, uint32(n.engine.ahead(t))
 	}
-	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
+	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks), settingsConcerns(n.coordinatorsBehind.Load()))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
 	n.checker.Report(req)
 	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)

@@ -70,6 +70,8 @@ type Node struct {
 	refusals   rate.Sometimes              // limits how many refused calls are logged
 
 	taking sync.Mutex // held while the node adopts decisions, and while it reports them to coordinators
+	// coordinatorsBehind says that the partition map has an older role or older settings than the disk.
+	coordinatorsBehind atomic.Bool
 
 	changer      *changer
 	joins        *changer

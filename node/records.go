@@ -7,6 +7,7 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/concern"
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
@@ -32,7 +33,7 @@ func (n *Node) GetRecords(_ context.Context, req *kringv1.GetRecordsRequest) (*k
 	t := n.table.Load()
 	settings := n.cfg.Store.Settings()
 	if t != nil && t.Formed() {
-		resp.TableVersion, settings = t.Version, withNewerFence(t.Settings, settings)
+		resp.TableVersion, settings = t.Version, role.Later(t.Settings, settings)
 		if req.GetWithTable() {
 			resp.Table = ringpb.FromTable(t)
 		}
@@ -73,27 +74,37 @@ func (n *Node) member() *ring.Member {
 }
 
 // keepSettings stores the newest settings on disk. If that fails, this node still serves, and tries again with the next
-// partition map.
-func (n *Node) keepSettings(t *ring.Table) {
+// partition map. It returns the map that the node obeys: older settings must not make keys expire.
+func (n *Node) keepSettings(t *ring.Table) *ring.Table {
+	if !t.Formed() {
+		return t
+	}
 	kept := n.cfg.Store.Settings()
-	next := withNewerFence(t.Settings, kept)
-	if t.Formed() && next.Fence != t.Settings.Fence {
-		n.log.Error("the coordinators have an older role of the cluster than this node, which keeps its own: if their directories were set "+
-			"back, stop them all, and run 'kring coordinator rebuild'", "fence", t.Settings.Fence.Number, "own", kept.Fence.Number)
+	next := role.Later(t.Settings, kept)
+	behind := next != t.Settings
+	if was := n.coordinatorsBehind.Swap(behind); behind && !was {
+		n.log.Error("the coordinators have an older role or older settings of the cluster than this node, which keeps its own: if their "+
+			"directories were set back, stop them all, and run 'kring coordinator rebuild'", "fence", t.Settings.Fence.Number, "own", kept.Fence.Number,
+			"revision", t.Settings.Revision, "own_revision", kept.Revision)
 	}
-	if !t.Formed() || next == kept {
-		return
+	if next != kept {
+		if err := n.cfg.Store.SetSettings(next); err != nil {
+			n.log.Warn("could not keep the cluster's settings on the disk", "error", err)
+		}
 	}
-	if err := n.cfg.Store.SetSettings(next); err != nil {
-		n.log.Warn("could not keep the cluster's settings on the disk", "error", err)
+	if !behind {
+		return t
 	}
+	obeyed := *t
+	obeyed.Settings.DefaultTTLs = next.DefaultTTLs
+	return &obeyed
 }
 
-// withNewerFence returns the settings of a partition map, without a step back behind the fence on the disk.
-func withNewerFence(mapped, kept ring.Settings) ring.Settings {
-	mapped.Fence = role.Newer(kept.Fence, mapped.Fence)
-	if mapped.Fence != (ring.Fence{}) {
-		mapped.Level = max(mapped.Level, kept.Level)
+// settingsConcerns returns a concern if the coordinators are behind the settings on the node's disk.
+func settingsConcerns(behind bool) []*kringv1.Concern {
+	if !behind {
+		return nil
 	}
-	return mapped
+	return []*kringv1.Concern{concern.New(concern.SetBack, "stop all coordinators, and run 'kring coordinator rebuild' or 'kring coordinator restore'",
+		"has a later role or later settings than the coordinators, and keeps its own")}
 }

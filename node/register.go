@@ -162,7 +162,7 @@ func (n *Node) take(t *ring.Table) {
 	if old := n.table.Load(); old == nil || old.Settings != t.Settings || !slices.Equal(old.Members, t.Members) {
 		n.engine.step(&replica.Standings{Members: t.Members, Settings: t.Settings})
 	}
-	n.keepSettings(t) // first, so that the disk has the role before it has a write of that role
+	t = n.keepSettings(t) // first, so that the disk has the role before it has a write of that role
 	n.fence.Set(t.Settings.Fence, n.cfg.Store.Settings().Fence)
 	n.table.Store(t)
 	n.engine.keepLinks(neighbours(t, n.self()))
