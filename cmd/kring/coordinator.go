@@ -82,6 +82,7 @@ func newCoordinator() *cobra.Command {
 	f.IntVar(&config.BootstrapNodes, "bootstrap-nodes", bootstrapNodes, "number of nodes that form a new cluster")
 	config.BootstrapLevel = f.Uint32("bootstrap-level", defaults.BootstrapLevel,
 		"highest cluster level of a new cluster; lower it if members of an older release will join later")
+	f.BoolVar(&config.BootstrapReadOnly, "bootstrap-read-only", false, "a new cluster takes no writes; for a future standby")
 	f.DurationVar(&config.BootstrapWait, "bootstrap-wait", bootstrapWait,
 		"until --bootstrap-nodes new nodes are there, wait this long for nodes of an existing cluster before founding a new one")
 	f.StringVar(&tokenFile, "bootstrap-token-file", "", "with --identity: file with the secret of a new cluster's first token, an administrator named root")

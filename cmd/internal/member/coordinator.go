@@ -32,6 +32,7 @@ type CoordinatorConfig struct {
 	Partitions, Replicas, MinInSync       uint32
 	GroupSize                             uint32
 	BootstrapLevel                        *uint32 // nil: the newest
+	BootstrapReadOnly                     bool
 	BootstrapWait                         time.Duration
 	BootstrapToken                        string
 	// How long a node may be silent, hung or down; 0: the defaults. See coordinator.Config.
@@ -79,6 +80,7 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	config.BootstrapCoordinators, config.BootstrapNodes = c.BootstrapCoordinators, c.BootstrapNodes
 	config.Partitions, config.Replicas, config.MinInSync, config.GroupSize = c.Partitions, c.Replicas, c.MinInSync, c.GroupSize
 	config.BootstrapWait, config.BootstrapToken = c.BootstrapWait, c.BootstrapToken
+	config.BootstrapReadOnly = c.BootstrapReadOnly
 	if c.BootstrapLevel != nil {
 		config.BootstrapLevel = *c.BootstrapLevel
 	}

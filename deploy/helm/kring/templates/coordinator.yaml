@@ -31,6 +31,9 @@ spec:
             {{- if not .Values.manifests }}
             - --bootstrap-coordinators={{ .Values.coordinator.replicas }}
             - --bootstrap-nodes={{ .Values.cluster.copies }}
+            {{- if .Values.standby.enabled }}
+            - --bootstrap-read-only
+            {{- end }}
             - --partitions={{ .Values.cluster.partitions }}
             - --replicas={{ .Values.cluster.copies }}
             - --min-insync={{ .Values.cluster.minInSync }}
