@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kringdb/kring/cmd/internal/backup"
+	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
@@ -36,18 +37,18 @@ a period is damaged or cannot be read, and 3 if none is complete.`
 func newBackupList() *cobra.Command {
 	return inspectBackups(&cobra.Command{
 		Use: "list TARGET", Aliases: []string{"ls"}, Short: "List backups", Long: backupListHelp, Example: "  kring backup list s3://backups/kring",
-	}, backup.List, false)
+	}, readback.List, false)
 }
 
 func newBackupVerify() *cobra.Command {
 	return inspectBackups(&cobra.Command{
 		Use: "verify TARGET", Short: "Check every byte of the backups", Long: backupVerifyHelp, Example: "  kring backup verify s3://backups/kring",
-	}, backup.Verify, true)
+	}, readback.Verify, true)
 }
 
 // inspectBackups completes a command that prints the backups of a target. If strict is set, it fails unless they are good.
 func inspectBackups(
-	cmd *cobra.Command, inspect func(context.Context, target.Target, backup.Common) ([]backup.Info, error), strict bool,
+	cmd *cobra.Command, inspect func(context.Context, target.Target, archive.Common) ([]archive.Info, error), strict bool,
 ) *cobra.Command {
 	var f targetFlags
 	f.register(cmd)
@@ -65,28 +66,32 @@ func inspectBackups(
 		defer stop()
 		ctx, common, end := f.begin(ctx, cmd.ErrOrStderr())
 		infos, err := inspect(ctx, t, common)
-		var periods []backup.Period
+		var periods []readback.Period
 		if err == nil {
-			periods, err = backup.Periods(ctx, t, common, strict)
+			periods, err = readback.Periods(ctx, t, common, strict)
+		}
+		var held []archive.Loss
+		if err == nil {
+			held, err = readback.Held(ctx, t, common)
 		}
 		end()
 		if err == nil {
-			err = printBackups(cmd.OutOrStdout(), f.format, t, infos, periods)
+			err = printBackups(cmd.OutOrStdout(), f.format, t, infos, periods, held)
 		}
 		has := func(state string) bool {
-			return slices.ContainsFunc(infos, func(i backup.Info) bool { return i.State == state })
+			return slices.ContainsFunc(infos, func(i archive.Info) bool { return i.State == state })
 		}
 		switch {
 		case err != nil || !strict:
 			return err
-		case has(backup.Damaged):
+		case has(archive.Damaged):
 			return fmt.Errorf("%s has damaged backups. If the newest is one of them, take another: it is full. 'kring backup delete' then "+
 				"removes the damaged ones", t)
-		case has(backup.Unreadable):
+		case has(archive.Unreadable):
 			return fmt.Errorf("%s has backups that cannot be read now, and so are not checked", t)
-		case slices.ContainsFunc(periods, func(p backup.Period) bool { return p.State != backup.Complete }):
+		case slices.ContainsFunc(periods, func(p readback.Period) bool { return p.State != archive.Complete }):
 			return fmt.Errorf("%s has periods that end early: the moments from their end up to the continuous backup's next backup cannot be restored", t)
-		case !has(backup.Complete):
+		case !has(archive.Complete):
 			return exit.With(exit.NotFound, fmt.Errorf("%s has no complete backup", t))
 		}
 		return nil
@@ -94,9 +99,9 @@ func inspectBackups(
 	return cmd
 }
 
-func printBackups(w io.Writer, format string, t target.Target, infos []backup.Info, periods []backup.Period) error {
+func printBackups(w io.Writer, format string, t target.Target, infos []archive.Info, periods []readback.Period, held []archive.Loss) error {
 	if format == output.JSON {
-		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods})
+		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods, "held": held})
 	}
 	if len(infos) == 0 {
 		_, err := fmt.Fprintln(w, "no backups in", t)
@@ -106,7 +111,7 @@ func printBackups(w io.Writer, format string, t target.Target, infos []backup.In
 	for _, i := range infos {
 		moment, age, state := "-", "-", cmp.Or(i.Problem, i.State)
 		if !i.Moment.IsZero() {
-			moment, age = backup.Stamp(i.Moment), output.Span(max(time.Since(i.Moment), 0))
+			moment, age = archive.Stamp(i.Moment), output.Span(max(time.Since(i.Moment), 0))
 		}
 		if i.Keys != nil {
 			state += fmt.Sprintf(", %d keys", *i.Keys)
@@ -120,13 +125,24 @@ func printBackups(w io.Writer, format string, t target.Target, infos []backup.In
 		}
 		rows = append(rows, []string{moment, age, i.Kind, output.Size(uint64(i.NewBytes)), output.Size(uint64(i.Bytes)), state})
 	}
-	if err := output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows); err != nil || len(periods) == 0 {
+	if err := output.Rows(w, []string{"MOMENT", "AGE", "KIND", "ADDED", "NEEDS", "STATE"}, rows); err != nil {
 		return err
 	}
-	return printPeriods(w, periods)
+	if err := printPeriods(w, periods); err != nil {
+		return err
+	}
+	for _, l := range slices.Backward(held) {
+		if _, err := fmt.Fprintf(w, "\nheld: %s. %s\n", l, l.Advice(t.String())); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-func printPeriods(w io.Writer, periods []backup.Period) error {
+func printPeriods(w io.Writer, periods []readback.Period) error {
+	if len(periods) == 0 {
+		return nil
+	}
 	var rows [][]string
 	for len(periods) > 0 {
 		p, count, apart := periods[0], 1, time.Duration(0)
@@ -136,7 +152,7 @@ func printPeriods(w io.Writer, periods []backup.Period) error {
 			apart, p.To = max(apart, periods[count].From.Sub(p.To)), periods[count].To
 			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Span(apart))
 		}
-		rows = append(rows, []string{backup.Stamp(p.From), backup.Stamp(p.To), output.Span(p.To.Sub(p.From)), state})
+		rows = append(rows, []string{archive.Stamp(p.From), archive.Stamp(p.To), output.Span(p.To.Sub(p.From)), state + describeLoss(p.Follows)})
 		periods = periods[count:]
 	}
 	if _, err := fmt.Fprintln(w); err != nil {
@@ -145,9 +161,9 @@ func printPeriods(w io.Writer, periods []backup.Period) error {
 	return output.Rows(w, []string{"ANY SECOND FROM", "TO", "LENGTH", "STATE"}, rows)
 }
 
-func isSingleMoment(p backup.Period) bool { return p.State == backup.Complete && p.From.Equal(p.To) }
+func isSingleMoment(p readback.Period) bool { return p.State == archive.Complete && p.From.Equal(p.To) }
 
-func describeContents(i *backup.Info) (text string) {
+func describeContents(i *archive.Info) (text string) {
 	if i.Encrypted {
 		text += ", encrypted"
 	}
@@ -155,7 +171,14 @@ func describeContents(i *backup.Info) (text string) {
 		text += ", with tokens"
 	}
 	if !i.Source.IsZero() {
-		text += ", of a standby with its source's keys of " + backup.Stamp(i.Source)
+		text += ", of a standby with its source's keys of " + archive.Stamp(i.Source)
 	}
-	return text
+	return text + describeLoss(i.Follows)
+}
+
+func describeLoss(kind string) string {
+	if kind == "" {
+		return ""
+	}
+	return ", after " + archive.Cause(kind)
 }
