@@ -31,6 +31,7 @@ type delayReports struct {
 	at     time.Time     // of the last report
 	cpu    time.Duration // that the process had used by then
 	chores bool          // since then
+	quota  float64       // cores that the process could keep busy then
 
 	distances distances
 }
@@ -87,9 +88,10 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, t *ring.
 	losses := e.takeLosses()
 	d.distances = d.distances.updated(t, peers)
 	cpu, cores := stall.CPU()
+	d.quota = d.coresOr(cores)
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
-		CpuPercent: uint32(100 * (cpu - d.cpu).Seconds() / passed.Seconds() / d.coresOr(cores)),
+		CpuPercent: uint32(100 * (cpu - d.cpu).Seconds() / passed.Seconds() / d.quota),
 	}
 	// In a large cluster, the followers of this node's partitions matter most.
 	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })

@@ -88,6 +88,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
 	n.checker.Report(req)
 	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)
+	n.pacer.SetCores(n.delays.quota)
 	n.repairer.Report(req, stats)
 	*last = next
 	return req

@@ -291,7 +291,7 @@ func (in *incoming) run(ctx context.Context) (err error) {
 			return err
 		}
 		if len(chunk.Items) > 0 {
-			n.budget.Yield(ctx, in.Partition, chunk.SizeVT(), time.Since(began))
+			n.budget.Yield(ctx, in.Partition, time.Since(began))
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/node/internal/budget"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -39,7 +40,7 @@ func TestSnapshotsReuseConnections(t *testing.T) {
 }
 
 func TestMovesBeginWithTheFewestCopies(t *testing.T) {
-	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, budget: budget.New()}
+	n := &Node{cfg: newCluster(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1}).members[0].node.cfg, budget: budget.New(pacer.New())}
 	table := &ring.Table{Settings: ring.Settings{Replicas: 3}}
 	for id, copies := range []int{3, 3, 2, 1} {
 		table.Partitions = append(table.Partitions, ring.Partition{ID: ring.PartitionID(id), InSync: make([]ring.Replica, copies)})

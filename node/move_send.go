@@ -128,7 +128,7 @@ func (o *outgoing) run() (err error) {
 	sum, chunk := newItemSum(), new(kringv1.SnapshotChunk)
 	reader := chunkReader{snapshot: snapshot}
 	for worked := time.Since(began); ; {
-		n.budget.Yield(o.stream.Context(), o.id, chunk.SizeVT(), worked) // before the first chunk too: a small copy has few others
+		n.budget.Yield(o.stream.Context(), o.id, worked) // before the first chunk too: a small copy has few others
 		began = time.Now()
 		if chunk.Items, err = reader.next(n.budget.NextChunkBytes(o.id)); err != nil {
 			return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)

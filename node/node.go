@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -74,6 +75,7 @@ type Node struct {
 	changer      *changer
 	joins        *changer
 	receiver     *receiver
+	pacer        *pacer.Pacer
 	budget       *budget.Budget
 	checker      *integrity.Checker
 	repairer     *integrity.Repairer
@@ -126,11 +128,13 @@ func New(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("node: the store belongs to node %q, not %q: give the data directory of %[2]s or --id %[1]s", identity.Node, cfg.ID)
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), budget: budget.New(), refusals: rate.Sometimes{Interval: time.Second},
+		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), refusals: rate.Sometimes{Interval: time.Second},
 		beat: make(chan struct{}, 1), halted: make(chan struct{}), drained: make(chan struct{}, 1),
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
 		closing: make(chan struct{}), parting: make(chan struct{}),
 	}
+	n.pacer = pacerOf(cfg.Store, n.log)
+	n.budget = budget.New(n.pacer)
 	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
 	var err error

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"google.golang.org/grpc"
@@ -12,6 +13,7 @@ import (
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -24,16 +26,13 @@ import (
 // createSideJobs gives each package of node/internal what it needs of n.
 func (n *Node) createSideJobs() {
 	h := host.Host{
-		Store: n.cfg.Store, Log: n.log, Self: n.self, ClusterID: n.clusterID, CheckCluster: n.checkCluster,
+		Store: n.cfg.Store, Pacer: n.pacer, Log: n.log, Self: n.self, ClusterID: n.clusterID, CheckCluster: n.checkCluster,
 		Table: n.table.Load, Formed: n.formed, PartitionCount: n.partitionCount,
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
 	n.meter = survey.NewMeter(n.partitionCount)
 	n.surveyor = newSurveyor(n)
-	if disk, ok := n.cfg.Store.(interface{ YieldToMoves(moving func() bool) }); ok {
-		disk.YieldToMoves(n.budget.InUse)
-	}
 	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.meter.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
@@ -42,6 +41,15 @@ func (n *Node) createSideJobs() {
 	})
 	n.frozen = &frozen.States{Store: n.cfg.Store, MaxKeys: maxScanKeys, MaxBytes: scanBytes}
 	connectFence(&n.fence, n.engine, n.checkCluster)
+}
+
+// pacerOf returns the pacer that a node shares with its store.
+func pacerOf(s store.Store, log *slog.Logger) *pacer.Pacer {
+	if owner, ok := s.(pacer.Owner); ok {
+		return owner.Pacer()
+	}
+	log.Warn("the store does not make way for moves, because it is not the one that store.New returned")
+	return pacer.New()
 }
 
 // connectFence gives package fence what it needs of the engine.
@@ -84,7 +92,7 @@ func (n *Node) chargePaced(bytes int) {
 func newSurveyor(n *Node) *survey.Surveyor {
 	measurer, _ := n.cfg.Store.(store.Measurer)
 	return survey.New(survey.Config{
-		Store: measurer, Load: n.meter, Log: n.log, Moving: n.budget.InUse, Answered: func() { wake(n.beat) },
+		Store: measurer, Load: n.meter, Log: n.log, Pacer: n.pacer, Answered: func() { wake(n.beat) },
 		Primaries: func() (ids []ring.PartitionID) {
 			t, self := n.table.Load(), n.self()
 			for i := 0; t != nil && i < len(t.Partitions); i++ {

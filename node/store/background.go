@@ -1,6 +1,7 @@
 package store
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -11,25 +12,17 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
 
-// Pebble's flushes and compactions compute for as long as they have work. If the process has a single processor, or the
-// machine is busy, a request waits behind them for a whole time slice of the scheduler. In Go that is 10 ms, and it
-// happens at each step of the request, on several nodes. So flushes and compactions pause for as long as they worked.
-// They do so often enough that a request waits for at most a millisecond. If writes would soon have to wait for them,
-// they do not pause.
 const (
-	workAtOnce = time.Millisecond // how long a file's writer works between pauses
 	// urgentSublevels is how many runs of flushed data may wait for a compaction before flushes and compactions stop
 	// pausing. At 12 runs, Pebble blocks writes.
 	urgentSublevels = 8
-	// On a busy node, a compaction would take the time that moves need, and it rewrites data that may be about to leave. So with
-	// fewer runs than yieldSublevels, it pauses for yieldFor while the node moves copies. The gap up to urgentSublevels lets it
-	// catch up with its usual pauses.
-	yieldSublevels, yieldFor = 5, 250 * time.Millisecond
-	// A flush cannot wait so long. Until the next one is due, it pauses spreadFactor times as long as it has worked.
-	spreadFactor = 6
+	// With fewer runs than yieldSublevels, they make way for moves. The gap up to urgentSublevels lets them catch up with their usual
+	// pauses. If flushes follow each other within yieldAfter, as those of small copies do, the runs could block writes within a few pauses.
+	yieldSublevels, yieldAfter = 5, 500 * time.Millisecond
 	// With so many runs, a compaction without room stops the store. It would otherwise hang soon.
 	lastSublevels = 11
 	// categoryCompaction is Pebble's name for the writes of compactions.
@@ -38,19 +31,19 @@ const (
 	writeAtOnce = 64 << 10
 )
 
-// background decides how long flushes and compactions pause.
+// background knows how urgent flushes and compactions are.
 type background struct {
-	db        atomic.Pointer[pebble.DB]   // nil until it is open
-	closing   atomic.Bool                 // they must not pause
-	sublevels atomic.Int32                // runs in Pebble's level 0, see countRuns
-	outdated  atomic.Bool                 // a flush, a compaction or an ingestion has ended since that count
-	unhurried atomic.Bool                 // a flush is in progress, no install waits for it, and the next one is not due
-	flushed   atomic.Int64                // when the last flush ended, in Unix nanoseconds
-	moving    atomic.Pointer[func() bool] // see YieldToMoves
+	pacer     *pacer.Pacer
+	db        atomic.Pointer[pebble.DB] // nil until it is open
+	closing   atomic.Bool               // they must not pause
+	sublevels atomic.Int32              // runs in Pebble's level 0, see countRuns
+	outdated  atomic.Bool               // a flush, a compaction or an ingestion has ended since that count
+	unhurried atomic.Bool               // a flush is in progress, no install waits for it, and the next one is not due
+	flushed   atomic.Int64              // when the last flush ended, in Unix nanoseconds
 }
 
-// YieldToMoves makes compactions that can wait nearly stop while moving returns true.
-func (d *disk) YieldToMoves(moving func() bool) { d.background.moving.Store(&moving) }
+// Pacer implements pacer.Owner.
+func (d *disk) Pacer() *pacer.Pacer { return d.background.pacer }
 
 // noteFlush is Pebble's event. So it also sees the flushes of installs.
 func (b *background) noteFlush(pebble.FlushInfo) {
@@ -65,25 +58,20 @@ func (b *background) countRuns() {
 	}
 }
 
-// makesWay reports whether moves go first. If flushes follow each other closely, as those of small copies do, the runs could block
-// writes within a few pauses.
-func (b *background) makesWay() bool {
-	moving := b.moving.Load()
-	return b.sublevels.Load() < yieldSublevels && time.Since(time.Unix(0, b.flushed.Load())) > 2*yieldFor &&
-		moving != nil && (*moving)()
+// begin starts a flush or a compaction. canWait reports whether it may make way for moves.
+func (b *background) begin(job pacer.Job, canWait func() bool) *pacer.Work {
+	return b.pacer.Begin(job, func() pacer.Urgency { return b.urgency(canWait()) })
 }
 
-// pause pauses after a turn of work. mayYield is false for flushes, and for compactions that must free space.
-func (b *background) pause(worked time.Duration, mayYield bool) {
-	switch makesWay := b.makesWay(); {
-	case b.closing.Load() || b.sublevels.Load() >= urgentSublevels:
-	case makesWay && mayYield:
-		time.Sleep(yieldFor)
-	case makesWay && b.unhurried.Load():
-		time.Sleep(min(spreadFactor*worked, yieldFor))
-	default: // the pause is limited: between files, and while it waited for the disk, the writer did not compute
-		time.Sleep(min(worked, 2*workAtOnce))
+func (b *background) urgency(canWait bool) pacer.Urgency {
+	b.countRuns()
+	switch runs := b.sublevels.Load(); {
+	case b.closing.Load() || runs >= urgentSublevels:
+		return pacer.Urgent
+	case canWait && runs < yieldSublevels && time.Since(time.Unix(0, b.flushed.Load())) > yieldAfter:
+		return pacer.CanWait
 	}
+	return pacer.Due
 }
 
 // backgroundFS is Pebble's file system. Writers of its tables pause.
@@ -107,9 +95,12 @@ func (f backgroundFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 		// Pebble writes its other files while it holds a lock that requests wait for.
 		return file, err
 	}
-	table := &backgroundFile{File: file, background: f.background, resumed: time.Now(), buffer: make([]byte, 0, writeAtOnce)}
+	table := &backgroundFile{File: file, buffer: make([]byte, 0, writeAtOnce)}
 	if category == categoryCompaction && f.space != nil {
 		table.space, table.leave = f.space, f.space.margin()
+		table.work = f.background.begin(pacer.Compaction, func() bool { return !f.space.low() })
+	} else {
+		table.work = f.background.begin(pacer.Flush, f.background.unhurried.Load)
 	}
 	return table, nil
 }
@@ -158,9 +149,8 @@ func (d backgroundDir) Sync() error {
 // backgroundFile is a table. Pebble writes each table in one goroutine.
 type backgroundFile struct {
 	vfs.File
-	background *background
-	resumed    time.Time // end of the last pause
-	buffer     []byte    // not written yet
+	work   *pacer.Work
+	buffer []byte // not written yet
 
 	space *space // nil: the table is not that of a compaction
 	leave uint64 // free bytes that the compaction must not take
@@ -177,11 +167,7 @@ func (f *backgroundFile) Write(b []byte) (int, error) {
 			return 0, err
 		}
 	}
-	if worked := time.Since(f.resumed); worked >= workAtOnce {
-		f.background.countRuns()
-		f.background.pause(worked, f.space != nil && !f.space.low())
-		f.resumed = time.Now()
-	}
+	f.work.Pause(context.Background())
 	return len(b), nil
 }
 

@@ -12,6 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/node/internal/pacer"
 )
 
 // slowFS delays every write by takes.
@@ -38,33 +40,37 @@ func (f slowFile) Write(b []byte) (int, error) {
 // The writer of a table pauses for as long as it worked, unless that is urgent. A compaction that can wait makes way for moves.
 // Writers of other files never pause.
 func TestTablesAreWrittenWithPauses(t *testing.T) {
-	const writes, table = 100, "000007.sst"
+	const writes, table, turn = 10, "000007.sst", time.Millisecond
 	for name, c := range map[string]struct {
 		file                                    string
 		flush, unhurried, closing, moving, full bool
 		sublevels                               int32
 		pause                                   time.Duration
 	}{
-		"a compaction":            {file: table, pause: workAtOnce},
+		"a compaction":            {file: table, pause: turn},
 		"an urgent one":           {file: table, sublevels: urgentSublevels, moving: true},
 		"in a closing store":      {file: table, closing: true, moving: true},
-		"two flushes after moves": {file: table, sublevels: yieldSublevels + 2, pause: workAtOnce},
-		"one beside moves":        {file: table, moving: true, pause: yieldFor},
-		"with many runs":          {file: table, moving: true, sublevels: yieldSublevels, pause: workAtOnce},
-		"on a full disk":          {file: table, moving: true, full: true, pause: workAtOnce},
-		"a flush beside them":     {file: table, moving: true, flush: true, pause: workAtOnce},
-		"one that has time":       {file: table, moving: true, flush: true, unhurried: true, pause: spreadFactor * workAtOnce},
-		"one without moves":       {file: table, flush: true, unhurried: true, pause: workAtOnce},
+		"two flushes after moves": {file: table, sublevels: yieldSublevels + 2, pause: turn},
+		"one beside moves":        {file: table, moving: true, pause: 250 * turn},
+		"with many runs":          {file: table, moving: true, sublevels: yieldSublevels, pause: turn},
+		"on a full disk":          {file: table, moving: true, full: true, pause: turn},
+		"a flush beside them":     {file: table, moving: true, flush: true, pause: turn},
+		"one that has time":       {file: table, moving: true, flush: true, unhurried: true, pause: 6 * turn},
+		"one without moves":       {file: table, flush: true, unhurried: true, pause: turn},
 		"another file":            {file: "MANIFEST-000001", moving: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			d, category := new(disk), categoryCompaction
-			d.space.fs = slowFS{vfs.NewMem(), workAtOnce}
+			d.space.fs = slowFS{vfs.NewMem(), turn}
 			d.space.full.Store(c.full)
 			d.background.unhurried.Store(c.unhurried)
 			d.background.closing.Store(c.closing)
 			d.background.sublevels.Store(c.sublevels)
-			d.YieldToMoves(func() bool { return c.moving })
+			d.background.pacer = pacer.New()
+			if c.moving {
+				d.Pacer().SetShare(pacer.Snapshot, 1)
+				d.Pacer().Rest(t.Context(), pacer.Snapshot, turn, pacer.Due)
+			}
 			if c.flush {
 				category = "pebble-memtable-flush"
 			}
@@ -76,7 +82,7 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, writeAtOnce, n)
 			}
-			require.Equal(t, writes*(workAtOnce+c.pause), time.Since(begun), name)
+			require.InDelta(t, writes*(turn+c.pause), time.Since(begun), float64(time.Microsecond), name)
 			require.NoError(t, file.Close())
 		})
 	}
@@ -88,7 +94,7 @@ func TestTablesAreBuffered(t *testing.T) {
 		"Sync": vfs.File.Sync, "SyncData": vfs.File.SyncData, "Close": vfs.File.Close,
 		"SyncTo": func(f vfs.File) error { _, err := f.SyncTo(1); return err },
 	} {
-		fs := backgroundFS{FS: vfs.NewMem(), background: new(background)}
+		fs := backgroundFS{FS: vfs.NewMem(), background: &background{pacer: pacer.New()}}
 		file, err := fs.Create("000007.sst", categoryCompaction)
 		require.NoError(t, err)
 		onDisk := func() []byte {
@@ -129,15 +135,11 @@ func (f heldCompactionsFS) Create(name string, category vfs.DiskWriteCategory) (
 func TestPausesFollowTheBacklog(t *testing.T) {
 	fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}
 	d, o := new(disk), Options{FS: fs, MemTableBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
-	d.YieldToMoves(func() bool { return true })
+	d.background.pacer = pacer.New()
 	require.NoError(t, o.FS.MkdirAll("data", 0o700))
 	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &d.background, &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
-	makesWay := func() bool { // as the writer of a table finds it
-		_, err := (&backgroundFile{background: &d.background}).Write(nil)
-		require.NoError(t, err)
-		return d.background.makesWay()
-	}
+	makesWay := func() bool { return d.background.urgency(true) == pacer.CanWait }
 	require.True(t, makesWay())
 	for range yieldSublevels + 1 { // Pebble may move the first table down
 		require.NoError(t, db.Set([]byte("key"), nil, pebble.NoSync))
@@ -152,9 +154,9 @@ func TestPausesFollowTheBacklog(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		d.background.noteFlush(pebble.FlushInfo{})
-		require.False(t, d.background.makesWay(), "more flushes may follow")
-		<-time.After(3 * yieldFor)
-		require.True(t, d.background.makesWay())
+		require.False(t, makesWay(), "more flushes may follow")
+		<-time.After(2 * yieldAfter)
+		require.True(t, makesWay())
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"time"
+
+	"github.com/kringdb/kring/node/internal/pacer"
 )
 
 const (
@@ -58,7 +60,7 @@ func (c *collector) census(ctx context.Context) (_ []*fileUse, worked time.Durat
 	}
 	sizes := make(map[uint64]int64)
 	c.sizes.beginCensus()
-	pause := c.newPauser(ctx)
+	pause, work := c.begin(ctx)
 	for from := []byte{spaceData}; from != nil; {
 		from, err = c.store.readPointers(from, func(dataKey, _ []byte, at pointer) {
 			sizes[placeOf(dataKey)] += int64(at.stored)
@@ -66,7 +68,7 @@ func (c *collector) census(ctx context.Context) (_ []*fileUse, worked time.Durat
 				u.add(at)
 			}
 		})
-		if err := firstError(err, pause.pause()); err != nil {
+		if err := firstError(err, pause()); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -75,9 +77,9 @@ func (c *collector) census(ctx context.Context) (_ []*fileUse, worked time.Durat
 		c.live += bytes
 	}
 	c.sizes.endCensus(sizes)
-	worked = pause.worked
+	worked = work.Worked
 	for _, u := range uses {
-		if err := firstError(c.tryCompression(u), pause.pause()); err != nil {
+		if err := firstError(c.tryCompression(u), pause()); err != nil {
 			return nil, 0, err
 		}
 	}
@@ -103,33 +105,11 @@ func (c *collector) tryCompression(u *fileUse) error {
 	return nil
 }
 
-// pauser makes the collector pause as Pebble's compactions do (background.go), unless space is scarce.
-type pauser struct {
-	space   *space
-	stopped func() error
-	resumed time.Time
-	worked  time.Duration // without the pauses
-	// owed is how much longer it has worked than paused. On a busy machine, a sleep takes far longer than it should.
-	// The collector makes up for that, or it would fall behind the writes.
-	owed time.Duration
-}
-
-func (c *collector) newPauser(ctx context.Context) *pauser {
-	return &pauser{space: c.space, resumed: time.Now(), stopped: func() error { return firstError(ctx.Err(), c.log.Err()) }}
-}
-
-const mostMadeUp = 50 * time.Millisecond
-
-// pause returns an error if the work must end.
-func (p *pauser) pause() error {
-	if worked := time.Since(p.resumed); worked >= workAtOnce {
-		p.owed = min(p.owed+worked, 2*workAtOnce)
-		if p.owed > 0 && !p.space.scarce() {
-			begun := time.Now()
-			time.Sleep(p.owed)
-			p.owed = max(p.owed-time.Since(begun), -mostMadeUp)
-		}
-		p.worked, p.resumed = p.worked+worked, time.Now()
-	}
-	return p.stopped()
+// begin starts work that pauses unless space is scarce. pause returns an error if the work must end.
+func (c *collector) begin(ctx context.Context) (pause func() error, _ *pacer.Work) {
+	work := c.pacer.Begin(pacer.Collection, func() pacer.Urgency { return pacer.UrgentIf(c.space.scarce()) })
+	return func() error {
+		work.Pause(ctx)
+		return firstError(ctx.Err(), c.log.Err())
+	}, work
 }

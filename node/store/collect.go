@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/wal"
 )
@@ -34,6 +35,7 @@ type collector struct {
 	space   *space
 	ballast *ballast
 	damage  *damage
+	pacer   *pacer.Pacer
 
 	running sync.Mutex  // held during a round; taken before all other locks
 	worker              // due: pointers may have changed

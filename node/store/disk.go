@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/node/store/internal/wal"
@@ -156,13 +157,14 @@ func newDisk(dir string, options Options) *disk {
 		expiries: make(map[ring.PartitionID]*expiryIndex),
 	}
 	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
+	d.background.pacer = pacer.New()
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
 	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)
 	d.space.onLow = func() { notify(d.flusher.full) } // another program may have filled the disk of an idle store
 	d.collector = collector{
 		store: d, options: &d.options, files: &d.files, sizes: &d.sizes, space: &d.space, ballast: &d.ballast, damage: &d.damage,
-		worker: newWorker(),
+		pacer: d.Pacer(), worker: newWorker(),
 	}
 	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, worker: newWorker()}
 	d.reclaimer.wait = halfToWhole(2 * d.options.ReclaimAfter)
@@ -228,7 +230,7 @@ func (d *disk) load() error {
 	d.log = wal.New(wal.Config{
 		FS: d.options.FS, Dir: d.logDir(), SegmentBytes: d.options.SegmentBytes, Store: id.Store, KeepPast: d.options.HistoryBytes > 0,
 		OnSynced: d.reportSynced, OnFail: d.onFail, OnFile: d.space.ask, OnDamage: d.damage.signal,
-		HasValues: d.files.has, OnValues: d.keepValues,
+		HasValues: d.files.has, OnValues: d.keepValues, Pacer: d.Pacer(),
 	})
 	if err := d.openPebble(id.Boot == 0); err != nil {
 		return err

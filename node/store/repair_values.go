@@ -87,7 +87,8 @@ func (r *repairer) search(ctx context.Context, from repair.Source, files []uint6
 		// The file may still be a part of the log. A start would then fail on it.
 		failure = firstError(failure, d.log.CheckSegment(number))
 	}
-	complete, pause := true, d.collector.newPauser(ctx)
+	complete := true
+	pause, _ := d.collector.begin(ctx)
 	for next := []byte{spaceData}; next != nil; {
 		var suspects []swap
 		var err error
@@ -96,7 +97,7 @@ func (r *repairer) search(ctx context.Context, from repair.Source, files []uint6
 				suspects = append(suspects, swap{dataKey: bytes.Clone(dataKey), from: at})
 			}
 		})
-		if err := firstError(d.confine(err), pause.pause()); err != nil {
+		if err := firstError(d.confine(err), pause()); err != nil {
 			return err
 		}
 		for _, s := range suspects {

@@ -28,14 +28,15 @@ type swap struct {
 type rewriter struct {
 	store       pointerStore
 	files       *valueFiles
-	pause       *pauser
+	pause       func() error
 	writer      valueWriter
 	swaps       []swap // their values are in writer
 	span, value []byte
 }
 
 func (c *collector) newRewriter(ctx context.Context) *rewriter {
-	return &rewriter{store: c.store, files: c.files, pause: c.newPauser(ctx), writer: newValueWriter(c.files, c.log, c.space, c.options)}
+	pause, _ := c.begin(ctx)
+	return &rewriter{store: c.store, files: c.files, pause: pause, writer: newValueWriter(c.files, c.log, c.space, c.options)}
 }
 
 // rewrite leaves no pointer to the victims in Pebble, unless it fails. It gathers pointers in the order of their keys,
@@ -56,7 +57,7 @@ func (c *collector) rewrite(ctx context.Context, victims []*valueFile) (err erro
 				memory += int64(len(dataKey) + len(record) + swapOverhead)
 			}
 		})
-		if err := firstError(err, r.pause.pause()); err != nil {
+		if err := firstError(err, r.pause()); err != nil {
 			return err
 		}
 		if from != nil && memory < c.options.FlushBytes {
@@ -113,7 +114,7 @@ func (r *rewriter) copySpan(swaps []swap) (err error) {
 		if complete := r.writer.file == nil; complete {
 			err = r.commit()
 		}
-		if err := firstError(err, r.pause.pause()); err != nil {
+		if err := firstError(err, r.pause()); err != nil {
 			return err
 		}
 	}
@@ -130,7 +131,7 @@ func (r *rewriter) commit() error {
 		if err := r.store.swapPointers(swaps, r.writer.numbers); err != nil {
 			return err
 		}
-		if err := r.pause.pause(); err != nil {
+		if err := r.pause(); err != nil {
 			return err
 		}
 	}

@@ -1,14 +1,15 @@
 package store
 
 import (
+	"context"
 	"slices"
 	"sync"
-	"time"
 	"unsafe"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
@@ -239,7 +240,7 @@ func (d *disk) flushStaged(urgent bool) error {
 	count := len(d.staged.partitions)
 	d.staged.bytes = 0
 	d.staged.mu.Unlock()
-	resumed := time.Now()
+	work := d.background.begin(pacer.Flush, d.background.unhurried.Load)
 	for id := range count {
 		if err := d.log.Err(); err != nil {
 			return err // Pebble may block forever
@@ -250,11 +251,8 @@ func (d *disk) flushStaged(urgent bool) error {
 		if err != nil {
 			return err
 		}
-		if worked := time.Since(resumed); worked >= workAtOnce {
-			if !urgent {
-				d.background.pause(worked, false)
-			}
-			resumed = time.Now()
+		if !urgent {
+			work.Pause(context.Background())
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/node/internal/pacer"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -26,47 +27,35 @@ const (
 	defaultPlaces = 2   // see Places
 	olderPermille = 250 // of the time, if a leader of an older release says only that there are clients
 
-	// An unused budget is saved up for so long. A busy node wakes a move late, and the move would otherwise lose its part.
-	bytesSavedFor, timeSavedFor = 100 * time.Millisecond, 20 * time.Millisecond
-	// shortestPause follows each chunk, even if time is saved up. While its processors have work, Go polls the network only every 10 ms.
-	shortestPause = time.Millisecond
-	// longestPause keeps a stalled disk from stopping moves for long afterwards.
-	longestPause = time.Second
-	// longestWork is the most that counts for each busyChunkBytes. A slower chunk has mostly waited for requests. If all that
-	// counted, the most overloaded nodes would get their relief last.
-	longestWork = 30 * time.Millisecond
-	// inUseFor bridges the decisions between two moves.
-	inUseFor = 3 * time.Second
+	// savedFor is how long unused bytes are saved up. A busy node wakes a move late, and the move would otherwise lose them.
+	savedFor    = 100 * time.Millisecond
+	longestWait = time.Second // between two looks at a bucket
 )
 
 // Budget is safe for concurrent use. Re-replications have buckets of their own, so that they never wait for other moves.
 type Budget struct {
+	pacer *pacer.Pacer
+
 	mu      sync.Mutex
 	told    *kringv1.TransferLimits // nil: there are no limits yet
 	changed chan struct{}           // closed and replaced when the limits change
-	moves   buckets
-	repairs buckets
-	used    time.Time // the end of the last chunk of a snapshot
+	clients bool                    // moves pause for requests
+	moves   bucket
+	repairs bucket
 
 	waited, paused, worked, received atomic.Int64 // see Times
 }
 
-type buckets struct {
-	bytes, seconds bucket
-	turn           chan struct{} // full while a snapshot pauses
-}
-
 // bucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
 type bucket struct {
-	rate     float64 // a second; 0: no limit
-	savedFor time.Duration
-	owed     float64 // negative: saved
-	at       time.Time
+	rate float64 // a second; 0: no limit
+	owed float64 // negative: saved
+	at   time.Time
 }
 
 // debt returns how long b stays overdrawn.
 func (b *bucket) debt(now time.Time) time.Duration {
-	b.owed, b.at = max(b.owed-b.rate*now.Sub(b.at).Seconds(), -b.rate*b.savedFor.Seconds()), now
+	b.owed, b.at = max(b.owed-b.rate*now.Sub(b.at).Seconds(), -b.rate*savedFor.Seconds()), now
 	if b.rate == 0 {
 		b.owed = 0
 		return 0
@@ -74,15 +63,13 @@ func (b *bucket) debt(now time.Time) time.Duration {
 	return max(time.Duration(b.owed/b.rate*float64(time.Second)), 0)
 }
 
-func (b *bucket) setRate(rate float64, savedFor time.Duration, now time.Time) {
+func (b *bucket) setRate(rate float64, now time.Time) {
 	b.debt(now)
-	b.rate, b.savedFor = rate, savedFor
+	b.rate = rate
 }
 
 // New returns a Budget without limits.
-func New() *Budget {
-	return &Budget{changed: make(chan struct{}), moves: buckets{turn: make(chan struct{}, 1)}, repairs: buckets{turn: make(chan struct{}, 1)}}
-}
+func New(p *pacer.Pacer) *Budget { return &Budget{pacer: p, changed: make(chan struct{})} }
 
 // Tell sets the limits, unless they are nil. Moves that wait for bytes use them at once. It reports whether they have changed.
 func (b *Budget) Tell(limits *kringv1.TransferLimits) bool {
@@ -95,12 +82,12 @@ func (b *Budget) Tell(limits *kringv1.TransferLimits) bool {
 	if limits.GetFetchesApartMicros() > 0 {
 		permille = cmp.Or(permille, olderPermille)
 	}
-	b.moves.bytes.setRate(float64(limits.GetBytesPerSecond()), bytesSavedFor, now)
-	b.repairs.bytes.setRate(float64(limits.GetRepairBytesPerSecond()), bytesSavedFor, now)
-	b.moves.seconds.setRate(float64(permille)/1000, timeSavedFor, now)
-	b.repairs.seconds.setRate(float64(limits.GetRepairTimePermille())/1000, timeSavedFor, now)
+	b.moves.setRate(float64(limits.GetBytesPerSecond()), now)
+	b.repairs.setRate(float64(limits.GetRepairBytesPerSecond()), now)
+	b.pacer.SetShare(pacer.Snapshot, float64(permille)/1000)
+	b.pacer.SetShare(pacer.Rereplication, float64(limits.GetRepairTimePermille())/1000)
 	close(b.changed)
-	b.told, b.changed = limits, make(chan struct{})
+	b.told, b.clients, b.changed = limits, permille > 0, make(chan struct{})
 	return true
 }
 
@@ -114,21 +101,28 @@ func (b *Budget) limits() *kringv1.TransferLimits {
 func (b *Budget) Places() int { return cmp.Or(int(b.limits().GetTransfers()), defaultPlaces) }
 
 // HasClients reports whether the coordinators pace moves for the sake of clients.
-func (b *Budget) HasClients() bool { return b.limits().GetFetchesApartMicros() > 0 }
+func (b *Budget) HasClients() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.clients
+}
 
 // NextChunkBytes returns the size of the next chunk of a snapshot. With larger chunks, a re-replication gets more of a busy node.
 func (b *Budget) NextChunkBytes(id ring.PartitionID) int {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.of(id) == &b.moves && b.moves.seconds.rate > 0 {
+	if b.HasClients() && !rereplicates(b.limits(), id) {
 		return busyChunkBytes
 	}
 	return ChunkBytes
 }
 
-// of returns the buckets of a partition. mu must be held.
-func (b *Budget) of(id ring.PartitionID) *buckets {
-	if _, repair := slices.BinarySearch(b.told.GetRepairs(), uint32(id)); repair {
+func rereplicates(limits *kringv1.TransferLimits, id ring.PartitionID) bool {
+	_, found := slices.BinarySearch(limits.GetRepairs(), uint32(id))
+	return found
+}
+
+// of returns the bucket of a partition. mu must be held.
+func (b *Budget) of(id ring.PartitionID) *bucket {
+	if rereplicates(b.told, id) {
 		return &b.repairs
 	}
 	return &b.moves
@@ -139,7 +133,7 @@ func (b *Budget) of(id ring.PartitionID) *buckets {
 func (b *Budget) Try(id ring.PartitionID, bytes int) (wait time.Duration, changed <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	bucket := &b.of(id).bytes
+	bucket := b.of(id)
 	if wait = bucket.debt(time.Now()); wait == 0 {
 		bucket.owed += float64(bytes)
 	}
@@ -150,7 +144,7 @@ func (b *Budget) Try(id ring.PartitionID, bytes int) (wait time.Duration, change
 func (b *Budget) Charge(id ring.PartitionID, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	bucket := &b.of(id).bytes
+	bucket := b.of(id)
 	bucket.debt(time.Now())
 	bucket.owed += float64(bytes)
 }
@@ -173,58 +167,22 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 		case <-ctx.Done():
 			return kverr.New(kverr.Canceled, "the joiner went away")
 		case <-changed:
-		case <-time.After(min(after, every-began.Sub(called), longestPause)):
+		case <-time.After(min(after, every-began.Sub(called), longestWait)):
 		}
 		b.waited.Add(int64(time.Since(began)))
 	}
 }
 
 // Yield pauses after the work on one chunk, until that work is within the moves' part of the time. The work includes waits for the
-// disk and for a processor, so the pause grows with the node's load. Snapshots pause in turn, so requests run between any two chunks.
-func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, bytes int, worked time.Duration) {
+// disk and for a processor, so the pause grows with the node's load.
+func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, worked time.Duration) {
+	job, began := pacer.Snapshot, time.Now()
+	if rereplicates(b.limits(), id) {
+		job = pacer.Rereplication
+	}
 	b.worked.Add(int64(worked))
-	of, began := b.spend(id, min(worked, longestWork*time.Duration(max(bytes/busyChunkBytes, 1)))), time.Now()
-	if of == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, longestPause)
-	defer cancel()
-	select {
-	case <-ctx.Done():
-	case of.turn <- struct{}{}:
-		b.mu.Lock()
-		pause := max(of.seconds.debt(time.Now()), shortestPause)
-		b.mu.Unlock()
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
-		<-of.turn
-	}
+	b.pacer.Rest(ctx, job, worked, pacer.Due)
 	b.paused.Add(int64(time.Since(began)))
-}
-
-// spend takes time from a partition's buckets, and returns them; nil: the time has no limit.
-func (b *Budget) spend(id ring.PartitionID, worked time.Duration) *buckets {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	of := b.of(id)
-	b.used = time.Now()
-	if of.seconds.rate == 0 {
-		return nil
-	}
-	of.seconds.owed += worked.Seconds()
-	of.seconds.debt(b.used)
-	of.seconds.owed = min(of.seconds.owed, of.seconds.rate*longestPause.Seconds())
-	return of
-}
-
-// InUse reports whether moves take their part of the time beside clients. Other background work then makes way, because it would
-// take a further part from the requests.
-func (b *Budget) InUse() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.moves.seconds.rate > 0 && time.Since(b.used) < inUseFor
 }
 
 // NoteReceiving counts the time for which a joiner has waited for a chunk.

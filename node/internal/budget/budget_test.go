@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/node/internal/pacer"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -32,7 +33,7 @@ func takes(t *testing.T, p *Budget, id ring.PartitionID, bytes int) time.Duratio
 
 func TestPace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New()
+		p := New(pacer.New())
 		require.Zero(t, takes(t, p, 1, 1<<30), "no limit before anybody named one")
 		require.True(t, p.Tell(&kringv1.TransferLimits{BytesPerSecond: 10 * mib, RepairBytesPerSecond: 40 * mib, Repairs: []uint32{7}}))
 		require.False(t, p.Tell(&kringv1.TransferLimits{BytesPerSecond: 10 * mib, RepairBytesPerSecond: 40 * mib, Repairs: []uint32{7}}))
@@ -58,7 +59,7 @@ func TestPaceChangesAtOnce(t *testing.T) {
 			"no limit":    {},
 			"as a repair": {BytesPerSecond: 1, RepairBytesPerSecond: 1, Repairs: []uint32{3}},
 		} {
-			p := New()
+			p := New(pacer.New())
 			p.Tell(&kringv1.TransferLimits{BytesPerSecond: 1, RepairBytesPerSecond: 1})
 			require.NoError(t, p.Take(t.Context(), 3, 2*ChunkBytes, time.Minute, nil)) // which overdraws its bucket
 			var done atomic.Bool
@@ -80,7 +81,7 @@ func TestPaceChangesAtOnce(t *testing.T) {
 // TestPaceOfTheSlow: a move that waits for long shows that it is alive, and ends when its joiner is gone.
 func TestPaceOfTheSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New()
+		p := New(pacer.New())
 		p.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
 		require.NoError(t, p.Take(t.Context(), 1, 16*mib, time.Minute, nil))
 		alive := 0
@@ -100,7 +101,7 @@ func TestPaceOfTheSlow(t *testing.T) {
 // TestPaceOfLinks: a link may send held entries when their bucket is no longer overdrawn, or when the limits change.
 func TestPaceOfLinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New()
+		p := New(pacer.New())
 		l := &Link{Budget: p}
 		require.True(t, l.MaySend(1))
 		l.Sent(1, 100*mib)
@@ -138,22 +139,22 @@ func TestSnapshotsKeepToTheirTime(t *testing.T) {
 	}{
 		"one move":           {[]ring.PartitionID{1}, ms, 0, 0.25},
 		"four moves":         {[]ring.PartitionID{1, 2, 3, 4}, ms, 0, 0.25},
-		"a slow disk":        {[]ring.PartitionID{1}, 100 * ms, 0, 0.25},
+		"a slow disk":        {[]ring.PartitionID{1}, 25 * ms, 0, 0.25},
 		"late wake-ups":      {[]ring.PartitionID{1}, ms, 2 * ms, 0.25},
 		"a re-replication":   {[]ring.PartitionID{rereplicated}, ms, 0, 0.5},
 		"one beside a move":  {[]ring.PartitionID{1, rereplicated}, ms, 0, 0.75},
-		"a disk that stalls": {[]ring.PartitionID{1}, 4 * time.Second, 0, 0.8},
+		"a disk that stalls": {[]ring.PartitionID{1}, 4 * time.Second, 0, 0.98},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, began := New(), time.Now()
+				b, began := New(pacer.New()), time.Now()
 				b.Tell(&kringv1.TransferLimits{TimePermille: 250, RepairTimePermille: 500, Repairs: []uint32{rereplicated}})
 				var moves sync.WaitGroup
 				for _, id := range tc.partitions {
 					moves.Go(func() {
 						for time.Since(began) < lasts {
 							<-time.After(tc.late + tc.chunk)
-							b.Yield(t.Context(), id, 16*mib, tc.chunk)
+							b.Yield(t.Context(), id, tc.chunk)
 						}
 					})
 				}
@@ -164,37 +165,12 @@ func TestSnapshotsKeepToTheirTime(t *testing.T) {
 	}
 }
 
-// Saved time and concurrent snapshots must not let chunks follow each other: no request would be read meanwhile.
-func TestRequestsRunBetweenAnyTwoChunks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const snapshots, chunks = 4, 10
-		b, starts := New(), make(chan time.Time, snapshots*chunks)
-		b.Tell(&kringv1.TransferLimits{TimePermille: 600, RepairTimePermille: 1200, Repairs: []uint32{snapshots}})
-		require.Greater(t, b.NextChunkBytes(snapshots), b.NextChunkBytes(0), "a re-replication gets more")
-		<-time.After(time.Second)
-		for id := range ring.PartitionID(snapshots) {
-			go func() {
-				for range chunks {
-					b.Yield(t.Context(), id, busyChunkBytes, time.Microsecond)
-					starts <- time.Now()
-				}
-			}()
-		}
-		last := time.Now()
-		for range snapshots * chunks {
-			next := <-starts
-			require.Equal(t, time.Millisecond, next.Sub(last))
-			last = next
-		}
-	})
-}
-
 func TestWithoutClientsNothingPauses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := New()
+		b := New(pacer.New())
 		b.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
-		b.Yield(t.Context(), 1, mib, time.Second)
-		require.False(t, b.InUse())
+		b.Yield(t.Context(), 1, time.Second)
+		require.False(t, b.HasClients())
 		require.Zero(t, b.Times().GetYieldMicros())
 		require.Equal(t, ChunkBytes, b.NextChunkBytes(1))
 		require.InDelta(t, takes(t, b, 1, 10*mib).Microseconds(), b.Times().GetRateMicros(), 1000)
@@ -204,23 +180,20 @@ func TestWithoutClientsNothingPauses(t *testing.T) {
 // A leader of an older release sends no part of the time, and expects moves to take a quarter while there are clients.
 func TestLimitsOfAnOlderLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := New()
+		b := New(pacer.New())
 		b.Tell(&kringv1.TransferLimits{FetchesApartMicros: 16_000})
 		require.Equal(t, busyChunkBytes, b.NextChunkBytes(1))
-		b.Yield(t.Context(), 1, mib, 10*time.Millisecond)
-		require.InDelta(t, 40_000, b.Times().GetYieldMicros(), 1)
+		require.True(t, b.HasClients())
+		for range 100 {
+			<-time.After(10 * time.Millisecond)
+			b.Yield(t.Context(), 1, 10*time.Millisecond)
+		}
+		require.InEpsilon(t, 3_000_000, b.Times().GetYieldMicros(), 0.01)
 	})
 }
 
-func TestOverloadedNodeStillMoves(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := New()
-		b.Tell(&kringv1.TransferLimits{TimePermille: 250})
-		require.False(t, b.InUse())
-		b.Yield(t.Context(), 1, busyChunkBytes, 200*time.Millisecond)
-		require.InDelta(t, (4 * longestWork).Microseconds(), b.Times().GetYieldMicros(), 1)
-		require.True(t, b.InUse())
-		<-time.After(inUseFor)
-		require.False(t, b.InUse())
-	})
+func TestRereplicationsHaveLargerChunks(t *testing.T) {
+	b := New(pacer.New())
+	b.Tell(&kringv1.TransferLimits{TimePermille: 600, RepairTimePermille: 1200, Repairs: []uint32{4}})
+	require.Greater(t, b.NextChunkBytes(4), b.NextChunkBytes(0))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
@@ -12,6 +13,7 @@ import (
 // Host is what all side jobs need. Each job declares its other needs beside it.
 type Host struct {
 	Store          store.Store
+	Pacer          *pacer.Pacer
 	Log            *slog.Logger
 	Self           func() ring.Replica
 	ClusterID      func() string               // empty: no cluster has accepted the node yet

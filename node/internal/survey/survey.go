@@ -2,8 +2,7 @@
 //
 // A size comes from reading the partition, because sizes on disk are compressed, include overwritten data, and lack recent data. The
 // surveyor reads a partition again only when the writes since could have changed its size by an eighth. So the work is in proportion to the
-// writes, and an idle node does none. Of partitions that are alike, it reads only a few (alike.go). It reads in short turns, and takes a
-// tenth of a core at most.
+// writes, and an idle node does none. Of partitions that are alike, it reads only a few (alike.go).
 package survey
 
 import (
@@ -15,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -29,10 +28,6 @@ const (
 	// The store reads exactFactor times the written bytes in order, and only samples the rest. Samples cannot see what is not flushed.
 	exactFactor, mostExact = 4, 256 << 20
 
-	// After each turn of work, the surveyor pauses pauseFactor times as long. A longer turn has mostly waited for the CPU or the disk.
-	turn, pauseFactor, longestPause = 200 * time.Microsecond, 9, 10 * time.Millisecond
-	// movingPause replaces that pause while the node moves copies beside clients.
-	movingPause = 250 * time.Millisecond
 	// answerAfter is when the surveyor answers with the sizes that it has. The start of an operation waits a little longer.
 	answerAfter = 1500 * time.Millisecond
 
@@ -49,8 +44,8 @@ type Config struct {
 	Primaries  func() []ring.PartitionID // sorted
 	Load       *Meter
 	LargestKey func(context.Context, ring.PartitionID) ([]byte, error)
-	Moving     func() bool // reports whether moves need the time that the requests leave
-	Answered   func()      // called when Report has a new answer
+	Pacer      *pacer.Pacer
+	Answered   func() // called when Report has a new answer
 }
 
 // Surveyor measures the partitions of which its node is the primary.
@@ -61,9 +56,9 @@ type Surveyor struct {
 	result atomic.Pointer[kringv1.CopySizes]
 
 	// Only Run uses these.
-	sizes     map[ring.PartitionID]*size
-	turnBegan time.Time
-	reported  Counts // at the last answer
+	sizes    map[ring.PartitionID]*size
+	work     *pacer.Work
+	reported Counts // at the last answer
 }
 
 type request struct {
@@ -125,7 +120,7 @@ func (s *Surveyor) Run(ctx context.Context) {
 		if wanted.survey == 0 {
 			continue
 		}
-		s.turnBegan = time.Now()
+		s.work = s.cfg.Pacer.Begin(pacer.Survey, nil)
 		if err := s.measure(ctx, wanted); err != nil && ctx.Err() == nil {
 			s.cfg.Log.Warn("could not measure a copy, so the coordinators keep its earlier size", "error", err)
 		}
@@ -154,7 +149,7 @@ func (s *Surveyor) measure(ctx context.Context, wanted *request) (failure error)
 	var read examples
 	byDrift := func(a, b ring.PartitionID) int { return cmp.Or(cmp.Compare(drifts[b], drifts[a]), cmp.Compare(a, b)) }
 	for _, id := range slices.SortedFunc(maps.Keys(drifts), byDrift) {
-		if !s.pause(ctx) || ctx.Err() != nil || len(s.due) > 0 {
+		if !s.pause(ctx) || len(s.due) > 0 {
 			break
 		}
 		if err := s.renew(ctx, id, &read); err != nil {
@@ -196,20 +191,11 @@ func distance(a, b uint64) uint64 { return max(a, b) - min(a, b) }
 
 // pause lets requests pass, and answers a survey that has waited for long. It returns false if ctx has ended.
 func (s *Surveyor) pause(ctx context.Context) bool {
-	worked := time.Since(s.turnBegan)
-	if worked < turn {
-		return true
-	}
 	if wanted := s.wanted.Load(); time.Since(wanted.at) >= answerAfter {
 		s.answer(wanted)
 	}
-	pause := min(pauseFactor*worked, longestPause)
-	if s.cfg.Moving() {
-		pause = movingPause
-	}
-	continues := backoff.Pause(ctx, pause)
-	s.turnBegan = time.Now()
-	return continues
+	s.work.Pause(ctx)
+	return ctx.Err() == nil
 }
 
 // findLargestKey looks for the largest key of a partition that stands out, once for each measurement.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -27,7 +28,6 @@ type node struct {
 	worked    time.Duration
 	surveys   uint64
 	answered  chan struct{}
-	moving    bool
 }
 
 func (n *node) Size(id ring.PartitionID) uint64       { return (n.bytes[id] - n.unflushed[id]) / 10 }
@@ -60,7 +60,7 @@ func start(t *testing.T) *node {
 	}
 	n.Surveyor = New(Config{
 		Store: n, Log: slog.New(slog.DiscardHandler), Primaries: func() []ring.PartitionID { return ids }, Answered: func() { n.answered <- struct{}{} },
-		Moving:     func() bool { return n.moving },
+		Pacer:      pacer.New(),
 		Load:       NewMeter(func() uint32 { return uint32(len(ids)) }),
 		LargestKey: func(context.Context, ring.PartitionID) ([]byte, error) { return []byte("queue"), nil },
 	})
@@ -90,9 +90,11 @@ func TestLargePartitionAmongManySmallOnes(t *testing.T) {
 func TestSurveyMakesWayForMoves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, began := start(t), time.Now()
-		n.moving, n.bytes[49] = true, 60<<20
+		n.bytes[49] = 60 << 20
+		n.cfg.Pacer.SetShare(pacer.Snapshot, 1)
+		n.cfg.Pacer.Rest(t.Context(), pacer.Snapshot, 0, pacer.Due)
 		require.NotEmpty(t, n.survey(false).GetUnreadPartitions())
-		require.LessOrEqual(t, time.Since(began), answerAfter+movingPause, "the answer does not wait")
+		require.LessOrEqual(t, time.Since(began), answerAfter+time.Second/4, "the answer does not wait")
 		require.Less(t, 100*n.worked, time.Since(began))
 	})
 }

@@ -6,13 +6,12 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/internal/backoff"
 	keyusage "github.com/kringdb/kring/internal/usage"
 	"github.com/kringdb/kring/node/internal/host"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -20,18 +19,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-const (
-	// maxCalls run at a time. Each holds up to 20 MB, and all share the time of one.
-	maxCalls = 4
-	// After each turn of work, the calls pause pauseFactor times as long. So they take a seventh of one core at most. With a quarter,
-	// three nodes on two cores more than doubled the clients' p99. With a tenth, an estimate was wrong by 17%.
-	pauseFactor = 6
-	// A turn that needs a longer pause has mostly waited for the CPU or the disk. Multiplying that time left a busy node
-	// too little for a sample.
-	longestPause = 10 * time.Millisecond
-	// turnLength is the work between two pauses. A shorter pause would last longer than it should, because timers are coarse.
-	turnLength = 200 * time.Microsecond
-)
+// maxCalls run at a time. Each holds up to 20 MB, and all share the time of one.
+const maxCalls = 4
 
 // Server tells gateways which keys take the space.
 type Server struct {
@@ -40,7 +29,6 @@ type Server struct {
 	Draining func() bool // the node is stopping
 
 	calls atomic.Int64
-	turn  sync.Mutex // held for one turn of work and its pause
 }
 
 // GetUsage reads the applied data without asking the protocol, because its figures need no lease.
@@ -71,9 +59,7 @@ func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kr
 	var lacking []uint32
 	req.Partitions, lacking = s.inSyncAmong(req.GetPartitions())
 
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	from := &source{Sizer: sizer, ctx: ctx, server: s, allowed: allowed, began: time.Now()}
+	from := &source{Sizer: sizer, ctx: ctx, server: s, allowed: allowed, work: s.Pacer.Begin(pacer.Usage, nil)}
 	resp, err := keyusage.Measure(from, req, count, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	if err != nil {
 		return nil, wire.StoreError(err)
@@ -118,7 +104,7 @@ type source struct {
 	ctx     context.Context
 	server  *Server
 	allowed time.Duration // for the call
-	began   time.Time     // of the turn
+	work    *pacer.Work
 }
 
 func (s *source) Value(p ring.PartitionID, key []byte) (value, contentType string, err error) {
@@ -127,12 +113,7 @@ func (s *source) Value(p ring.PartitionID, key []byte) (value, contentType strin
 }
 
 func (s *source) Pause() (used float64) {
-	if worked := time.Since(s.began); worked >= turnLength {
-		backoff.Pause(s.ctx, min(pauseFactor*worked, longestPause))
-		s.server.turn.Unlock()
-		s.server.turn.Lock() // a call that has waited for a millisecond goes first
-		s.began = time.Now()
-	}
+	s.work.Pause(s.ctx)
 	if s.ctx.Err() != nil || s.server.Draining() {
 		return 1
 	}

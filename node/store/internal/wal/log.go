@@ -22,6 +22,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
@@ -56,6 +57,7 @@ type Config struct {
 	Dir          string
 	SegmentBytes int64
 	Store        ring.StoreID // salts the checksums
+	Pacer        *pacer.Pacer // for the creation of files
 	KeepPast     bool         // Replay keeps the segments before the first needed one (retain.go)
 
 	// OnSynced reports that all records up to a position are durable, or that the log has stopped. Positions count the records
@@ -123,7 +125,7 @@ type frame struct {
 func New(c Config) *Log {
 	l := &Log{
 		config: c,
-		files:  segmentFiles{fs: c.FS, dir: c.Dir, bytes: c.SegmentBytes},
+		files:  segmentFiles{fs: c.FS, dir: c.Dir, bytes: c.SegmentBytes, pacer: c.Pacer},
 		salt:   frameSalt(c.Store),
 		wake:   make(chan struct{}, 1),
 		want:   make(chan struct{}, 1),

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
@@ -54,6 +56,7 @@ type segmentFiles struct {
 	fs    vfs.FS
 	dir   string
 	bytes int64 // size of a file
+	pacer *pacer.Pacer
 	// waited counts the goroutines that wait for a file to be created.
 	waited atomic.Int32
 	// bulk is set while the log gets large writes. New files are then not filled with zeros.
@@ -82,10 +85,7 @@ const zeroBytes = 4 << 10
 
 // While no goroutine waits for a new file, it is synced in pieces of calmBytes, with pauses between them. If all 16 MiB
 // were synced at once, every other sync on that disk would wait for 100 ms (BenchmarkSyncWhileFileIsMade).
-const (
-	calmBytes   = 64 << 10
-	longestCalm = 10 * time.Millisecond // the longest of these pauses
-)
+const calmBytes = 64 << 10
 
 // create creates a file of size bytes, written and synced, so that later syncs write data only. If that fails, create
 // removes the file. While no goroutine waits for the file, create pauses for as long as it works. This leaves the disk
@@ -142,7 +142,7 @@ func (t traffic) bulk() bool {
 
 func (s *segmentFiles) writeZeros(f vfs.File, size int64) error {
 	zeros := make([]byte, min(size, zeroBytes))
-	resumed := time.Now()
+	work := s.pacer.Begin(pacer.LogFile, nil)
 	for written := int64(0); written < size; {
 		clear(zeros) // vfs.File may change what it writes
 		n, err := f.Write(zeros[:min(size-written, int64(len(zeros)))])
@@ -156,8 +156,7 @@ func (s *segmentFiles) writeZeros(f vfs.File, size int64) error {
 		if _, err := f.SyncTo(written); err != nil {
 			return err
 		}
-		time.Sleep(min(time.Since(resumed), longestCalm))
-		resumed = time.Now()
+		work.Pause(context.Background())
 	}
 	return nil
 }

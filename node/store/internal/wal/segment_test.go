@@ -10,6 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/node/internal/pacer"
 )
 
 // TestFilesAreMadeWithPauses checks that the store pauses half of the time while it creates a segment file, which
@@ -24,7 +26,7 @@ func TestFilesAreMadeWithPauses(t *testing.T) {
 	})
 	for _, calm := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			files := segmentFiles{fs: errorfs.Wrap(vfs.NewMem(), slow), bytes: size}
+			files := segmentFiles{fs: errorfs.Wrap(vfs.NewMem(), slow), bytes: size, pacer: pacer.New()}
 			if !calm {
 				files.waited.Add(1)
 			}
@@ -53,7 +55,7 @@ const segmentBytes = 16 << 20 // the store's default
 func BenchmarkSyncWhileFileIsMade(b *testing.B) {
 	for _, calm := range []bool{false, true} {
 		b.Run(fmt.Sprintf("calm=%t", calm), func(b *testing.B) {
-			files := segmentFiles{fs: vfs.Default, dir: b.TempDir(), bytes: segmentBytes}
+			files := segmentFiles{fs: vfs.Default, dir: b.TempDir(), bytes: segmentBytes, pacer: pacer.New()}
 			synced, err := files.create(1, segmentBytes)
 			require.NoError(b, err)
 			if !calm {
