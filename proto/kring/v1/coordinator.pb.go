@@ -282,7 +282,10 @@ type HeartbeatRequest struct {
 	TransferBytesSent     uint64         `protobuf:"varint,22,opt,name=transfer_bytes_sent,json=transferBytesSent,proto3" json:"transfer_bytes_sent,omitempty"`             // nodes: to joiners, as snapshots and from the log, and for backups and restores, since the node's start
 	TransferBytesReceived uint64         `protobuf:"varint,23,opt,name=transfer_bytes_received,json=transferBytesReceived,proto3" json:"transfer_bytes_received,omitempty"` // nodes: likewise, where they join
 	MoveTimes             *MoveTimes     `protobuf:"bytes,24,opt,name=move_times,json=moveTimes,proto3" json:"move_times,omitempty"`                                        // nodes
-	NewestLevel           uint32         `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                                 // as in RegisterRequest
+	MoveAccounts          []*MoveAccount `protobuf:"bytes,25,rep,name=move_accounts,json=moveAccounts,proto3" json:"move_accounts,omitempty"`                               // nodes: of the moves that they send, at most 256
+	// Nodes: the work of all calls for clients since the node's start, in small requests, as CopySizes.loads counts it.
+	ClientLoad  uint64 `protobuf:"varint,26,opt,name=client_load,json=clientLoad,proto3" json:"client_load,omitempty"`
+	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"` // as in RegisterRequest
 	// Nodes: the time by which keys expire on this node, see Clocks. 0: no coordinator has sent this node the time since
 	// its start.
 	KeptUnixNanos   int64      `protobuf:"varint,40,opt,name=kept_unix_nanos,json=keptUnixNanos,proto3" json:"kept_unix_nanos,omitempty"`
@@ -461,6 +464,20 @@ func (x *HeartbeatRequest) GetMoveTimes() *MoveTimes {
 		return x.MoveTimes
 	}
 	return nil
+}
+
+func (x *HeartbeatRequest) GetMoveAccounts() []*MoveAccount {
+	if x != nil {
+		return x.MoveAccounts
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetClientLoad() uint64 {
+	if x != nil {
+		return x.ClientLoad
+	}
+	return 0
 }
 
 func (x *HeartbeatRequest) GetNewestLevel() uint32 {
@@ -3095,7 +3112,8 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xe0\t\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xbd\n" +
+	"\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -3120,7 +3138,10 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x13transfer_bytes_sent\x18\x16 \x01(\x04R\x11transferBytesSent\x126\n" +
 	"\x17transfer_bytes_received\x18\x17 \x01(\x04R\x15transferBytesReceived\x122\n" +
 	"\n" +
-	"move_times\x18\x18 \x01(\v2\x13.kring.v1.MoveTimesR\tmoveTimes\x12!\n" +
+	"move_times\x18\x18 \x01(\v2\x13.kring.v1.MoveTimesR\tmoveTimes\x12:\n" +
+	"\rmove_accounts\x18\x19 \x03(\v2\x15.kring.v1.MoveAccountR\fmoveAccounts\x12\x1f\n" +
+	"\vclient_load\x18\x1a \x01(\x04R\n" +
+	"clientLoad\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12&\n" +
 	"\x0fkept_unix_nanos\x18( \x01(\x03R\rkeptUnixNanos\x12*\n" +
 	"\x11wants_empty_store\x18) \x01(\bR\x0fwantsEmptyStore\x12%\n" +
@@ -3440,21 +3461,22 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*Member)(nil),                            // 39: kring.v1.Member
 	(*TransferProgress)(nil),                  // 40: kring.v1.TransferProgress
 	(*LatencyCounts)(nil),                     // 41: kring.v1.LatencyCounts
-	(*Concern)(nil),                           // 42: kring.v1.Concern
-	(*Stall)(nil),                             // 43: kring.v1.Stall
-	(*Delays)(nil),                            // 44: kring.v1.Delays
-	(*HeavyKey)(nil),                          // 45: kring.v1.HeavyKey
-	(*AccessList)(nil),                        // 46: kring.v1.AccessList
-	(*Replica)(nil),                           // 47: kring.v1.Replica
-	(*Partition)(nil),                         // 48: kring.v1.Partition
-	(*Settings)(nil),                          // 49: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 50: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 51: kring.v1.Wait
-	(*Sidelining)(nil),                        // 52: kring.v1.Sidelining
-	(*Balance)(nil),                           // 53: kring.v1.Balance
-	(*StandbyNote)(nil),                       // 54: kring.v1.StandbyNote
-	(ErrorCode)(0),                            // 55: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 56: kring.v1.WatchRingResponse
+	(*MoveAccount)(nil),                       // 42: kring.v1.MoveAccount
+	(*Concern)(nil),                           // 43: kring.v1.Concern
+	(*Stall)(nil),                             // 44: kring.v1.Stall
+	(*Delays)(nil),                            // 45: kring.v1.Delays
+	(*HeavyKey)(nil),                          // 46: kring.v1.HeavyKey
+	(*AccessList)(nil),                        // 47: kring.v1.AccessList
+	(*Replica)(nil),                           // 48: kring.v1.Replica
+	(*Partition)(nil),                         // 49: kring.v1.Partition
+	(*Settings)(nil),                          // 50: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 51: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 52: kring.v1.Wait
+	(*Sidelining)(nil),                        // 53: kring.v1.Sidelining
+	(*Balance)(nil),                           // 54: kring.v1.Balance
+	(*StandbyNote)(nil),                       // 55: kring.v1.StandbyNote
+	(ErrorCode)(0),                            // 56: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 57: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	39, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
@@ -3463,78 +3485,79 @@ var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	40, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
 	41, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
 	12, // 5: kring.v1.HeartbeatRequest.move_times:type_name -> kring.v1.MoveTimes
-	42, // 6: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
-	43, // 7: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	44, // 8: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
-	7,  // 9: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
-	6,  // 10: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
-	5,  // 11: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
-	32, // 12: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
-	45, // 13: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
-	45, // 14: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
-	13, // 15: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	11, // 16: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	10, // 17: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	46, // 18: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	47, // 19: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	48, // 20: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	39, // 21: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	49, // 22: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	22, // 23: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	23, // 24: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	24, // 25: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	25, // 26: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	19, // 27: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	33, // 28: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	34, // 29: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	50, // 30: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	42, // 31: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	51, // 32: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	52, // 33: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	53, // 34: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
-	54, // 35: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
-	19, // 36: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	39, // 37: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	8,  // 38: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	5,  // 39: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
-	1,  // 40: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	48, // 41: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	47, // 42: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	48, // 43: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	47, // 44: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	35, // 45: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	36, // 46: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	37, // 47: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	38, // 48: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	48, // 49: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	48, // 50: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	55, // 51: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	47, // 52: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	48, // 53: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	55, // 54: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 55: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 56: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	14, // 57: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	16, // 58: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	17, // 59: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	26, // 60: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	28, // 61: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	30, // 62: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	20, // 63: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 64: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	9,  // 65: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	15, // 66: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	56, // 67: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	18, // 68: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	27, // 69: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	29, // 70: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	31, // 71: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	21, // 72: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	64, // [64:73] is the sub-list for method output_type
-	55, // [55:64] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	42, // 6: kring.v1.HeartbeatRequest.move_accounts:type_name -> kring.v1.MoveAccount
+	43, // 7: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	44, // 8: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	45, // 9: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	7,  // 10: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
+	6,  // 11: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
+	5,  // 12: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
+	32, // 13: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
+	46, // 14: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
+	46, // 15: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
+	13, // 16: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	11, // 17: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	10, // 18: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	47, // 19: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	48, // 20: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	49, // 21: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	39, // 22: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	50, // 23: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	22, // 24: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	23, // 25: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	24, // 26: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	25, // 27: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	19, // 28: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	33, // 29: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	34, // 30: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	51, // 31: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	43, // 32: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	52, // 33: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	53, // 34: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	54, // 35: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
+	55, // 36: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
+	19, // 37: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	39, // 38: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	8,  // 39: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	5,  // 40: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
+	1,  // 41: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	49, // 42: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	48, // 43: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	49, // 44: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	48, // 45: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	35, // 46: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	36, // 47: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	37, // 48: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	38, // 49: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	49, // 50: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	49, // 51: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	56, // 52: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	48, // 53: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	49, // 54: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	56, // 55: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 56: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 57: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	14, // 58: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	16, // 59: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	17, // 60: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	26, // 61: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	28, // 62: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	30, // 63: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	20, // 64: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 65: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	9,  // 66: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	15, // 67: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	57, // 68: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	18, // 69: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	27, // 70: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	29, // 71: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	31, // 72: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	21, // 73: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	65, // [65:74] is the sub-list for method output_type
+	56, // [56:65] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }

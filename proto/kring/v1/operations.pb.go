@@ -856,7 +856,7 @@ type OperationPlan struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Copies         uint32                 `protobuf:"varint,1,opt,name=copies,proto3" json:"copies,omitempty"`                                       // to be moved
 	Bytes          uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`                                         // of them, estimated
-	DurationMillis uint64                 `protobuf:"varint,3,opt,name=duration_millis,json=durationMillis,proto3" json:"duration_millis,omitempty"` // at the present limits; 0: not known
+	DurationMillis uint64                 `protobuf:"varint,3,opt,name=duration_millis,json=durationMillis,proto3" json:"duration_millis,omitempty"` // an estimate for the present limits and load; 0: not known
 	Nodes          []*NodeBalance         `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Moves          []*PlannedMove         `protobuf:"bytes,5,rep,name=moves,proto3" json:"moves,omitempty"`      // at most 1000
 	Notes          []string               `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`      // for people: what the figures do not show
@@ -1703,6 +1703,8 @@ type GetRebalanceResponse struct {
 	GuardShare     float64                `protobuf:"fixed64,9,opt,name=guard_share,json=guardShare,proto3" json:"guard_share,omitempty"`              // of node_bytes_per_second that nodes may use now: 0 to 1
 	Nodes          []*NodeBalance         `protobuf:"bytes,10,rep,name=nodes,proto3" json:"nodes,omitempty"`                                           // now, and by the present plan
 	LimitedBy      string                 `protobuf:"bytes,11,opt,name=limited_by,json=limitedBy,proto3" json:"limited_by,omitempty"`                  // what limits the moves now, as a phrase for operators; empty: nothing moves, or it is not known
+	Chosen         *Rebalance             `protobuf:"bytes,12,opt,name=chosen,proto3" json:"chosen,omitempty"`                                         // as operators have set it: zero fields follow the defaults; absent: the leader is of an older release
+	Outrun         string                 `protobuf:"bytes,13,opt,name=outrun,proto3" json:"outrun,omitempty"`                                         // for operators: writes outrun the rate limit, and which rate would suffice; empty: they do not
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1814,6 +1816,20 @@ func (x *GetRebalanceResponse) GetLimitedBy() string {
 	return ""
 }
 
+func (x *GetRebalanceResponse) GetChosen() *Rebalance {
+	if x != nil {
+		return x.Chosen
+	}
+	return nil
+}
+
+func (x *GetRebalanceResponse) GetOutrun() string {
+	if x != nil {
+		return x.Outrun
+	}
+	return ""
+}
+
 // Transfer is one copy in transfer.
 type Transfer struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -1826,6 +1842,7 @@ type Transfer struct {
 	Reason            string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`                                          // repair, drain, spread, balance
 	Phase             string                 `protobuf:"bytes,8,opt,name=phase,proto3" json:"phase,omitempty"`                                            // waits, snapshot, log
 	BytesPerSecond    uint64                 `protobuf:"varint,9,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of the last seconds
+	Account           *MoveAccount           `protobuf:"bytes,10,opt,name=account,proto3" json:"account,omitempty"`                                       // absent: the sender has not reported one
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1921,6 +1938,13 @@ func (x *Transfer) GetBytesPerSecond() uint64 {
 		return x.BytesPerSecond
 	}
 	return 0
+}
+
+func (x *Transfer) GetAccount() *MoveAccount {
+	if x != nil {
+		return x.Account
+	}
+	return nil
 }
 
 // ClientLatency is the latency of requests from all clients, in the last seconds.
@@ -2391,6 +2415,123 @@ func (x *TransferProgress) GetPhase() TransferProgress_Phase {
 	return TransferProgress_PHASE_UNSPECIFIED
 }
 
+// MoveAccount is what a primary knows of a move that it sends. Sizes are estimates, and rates cover the last seconds.
+type MoveAccount struct {
+	state                 protoimpl.MessageState `protogen:"open.v1"`
+	Partition             uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	To                    string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`                                                                         // the joiner
+	Begun                 bool                   `protobuf:"varint,3,opt,name=begun,proto3" json:"begun,omitempty"`                                                                  // the joiner receives a snapshot, or catches up from the log
+	CopyBytes             uint64                 `protobuf:"varint,4,opt,name=copy_bytes,json=copyBytes,proto3" json:"copy_bytes,omitempty"`                                         // of the snapshot, which the joiner still lacks
+	LogBytes              uint64                 `protobuf:"varint,5,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`                                            // of entries that it lacks beyond that
+	KeptBytes             uint64                 `protobuf:"varint,6,opt,name=kept_bytes,json=keptBytes,proto3" json:"kept_bytes,omitempty"`                                         // that the move keeps on the sender's disk; moves of one sender may keep the same bytes
+	SentBytesPerSecond    uint64                 `protobuf:"varint,7,opt,name=sent_bytes_per_second,json=sentBytesPerSecond,proto3" json:"sent_bytes_per_second,omitempty"`          // by which the joiner advances
+	WrittenBytesPerSecond uint64                 `protobuf:"varint,8,opt,name=written_bytes_per_second,json=writtenBytesPerSecond,proto3" json:"written_bytes_per_second,omitempty"` // that clients add to the partition's log
+	HurryBytesPerSecond   uint64                 `protobuf:"varint,9,opt,name=hurry_bytes_per_second,json=hurryBytesPerSecond,proto3" json:"hurry_bytes_per_second,omitempty"`       // that the move may send whatever the limits are, because it keeps much of the disk; 0: none
+	Abandoned             uint32                 `protobuf:"varint,10,opt,name=abandoned,proto3" json:"abandoned,omitempty"`                                                         // how often the sender has abandoned the move, because it kept too much
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
+}
+
+func (x *MoveAccount) Reset() {
+	*x = MoveAccount{}
+	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveAccount) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveAccount) ProtoMessage() {}
+
+func (x *MoveAccount) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveAccount.ProtoReflect.Descriptor instead.
+func (*MoveAccount) Descriptor() ([]byte, []int) {
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *MoveAccount) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *MoveAccount) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *MoveAccount) GetBegun() bool {
+	if x != nil {
+		return x.Begun
+	}
+	return false
+}
+
+func (x *MoveAccount) GetCopyBytes() uint64 {
+	if x != nil {
+		return x.CopyBytes
+	}
+	return 0
+}
+
+func (x *MoveAccount) GetLogBytes() uint64 {
+	if x != nil {
+		return x.LogBytes
+	}
+	return 0
+}
+
+func (x *MoveAccount) GetKeptBytes() uint64 {
+	if x != nil {
+		return x.KeptBytes
+	}
+	return 0
+}
+
+func (x *MoveAccount) GetSentBytesPerSecond() uint64 {
+	if x != nil {
+		return x.SentBytesPerSecond
+	}
+	return 0
+}
+
+func (x *MoveAccount) GetWrittenBytesPerSecond() uint64 {
+	if x != nil {
+		return x.WrittenBytesPerSecond
+	}
+	return 0
+}
+
+func (x *MoveAccount) GetHurryBytesPerSecond() uint64 {
+	if x != nil {
+		return x.HurryBytesPerSecond
+	}
+	return 0
+}
+
+func (x *MoveAccount) GetAbandoned() uint32 {
+	if x != nil {
+		return x.Abandoned
+	}
+	return 0
+}
+
 // LatencyCounts is a histogram. Each count is the number of requests that took longer than the bound of the previous
 // bucket, up to the bound of its own.
 type LatencyCounts struct {
@@ -2405,7 +2546,7 @@ type LatencyCounts struct {
 
 func (x *LatencyCounts) Reset() {
 	*x = LatencyCounts{}
-	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	mi := &file_kring_v1_operations_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2558,7 @@ func (x *LatencyCounts) String() string {
 func (*LatencyCounts) ProtoMessage() {}
 
 func (x *LatencyCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[27]
+	mi := &file_kring_v1_operations_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2571,7 @@ func (x *LatencyCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LatencyCounts.ProtoReflect.Descriptor instead.
 func (*LatencyCounts) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{27}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LatencyCounts) GetUpperMicros() []uint64 {
@@ -2471,7 +2612,7 @@ type SetDefaultTTLRequest struct {
 
 func (x *SetDefaultTTLRequest) Reset() {
 	*x = SetDefaultTTLRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[28]
+	mi := &file_kring_v1_operations_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2624,7 @@ func (x *SetDefaultTTLRequest) String() string {
 func (*SetDefaultTTLRequest) ProtoMessage() {}
 
 func (x *SetDefaultTTLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[28]
+	mi := &file_kring_v1_operations_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2637,7 @@ func (x *SetDefaultTTLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDefaultTTLRequest.ProtoReflect.Descriptor instead.
 func (*SetDefaultTTLRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{28}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetDefaultTTLRequest) GetRule() *DefaultTTL {
@@ -2522,7 +2663,7 @@ type SetDefaultTTLResponse struct {
 
 func (x *SetDefaultTTLResponse) Reset() {
 	*x = SetDefaultTTLResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[29]
+	mi := &file_kring_v1_operations_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2675,7 @@ func (x *SetDefaultTTLResponse) String() string {
 func (*SetDefaultTTLResponse) ProtoMessage() {}
 
 func (x *SetDefaultTTLResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[29]
+	mi := &file_kring_v1_operations_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2688,7 @@ func (x *SetDefaultTTLResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDefaultTTLResponse.ProtoReflect.Descriptor instead.
 func (*SetDefaultTTLResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{29}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetDefaultTTLResponse) GetRules() []*DefaultTTL {
@@ -2566,7 +2707,7 @@ type SetPrimaryZonesRequest struct {
 
 func (x *SetPrimaryZonesRequest) Reset() {
 	*x = SetPrimaryZonesRequest{}
-	mi := &file_kring_v1_operations_proto_msgTypes[30]
+	mi := &file_kring_v1_operations_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2578,7 +2719,7 @@ func (x *SetPrimaryZonesRequest) String() string {
 func (*SetPrimaryZonesRequest) ProtoMessage() {}
 
 func (x *SetPrimaryZonesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[30]
+	mi := &file_kring_v1_operations_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2591,7 +2732,7 @@ func (x *SetPrimaryZonesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPrimaryZonesRequest.ProtoReflect.Descriptor instead.
 func (*SetPrimaryZonesRequest) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{30}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetPrimaryZonesRequest) GetZones() []string {
@@ -2610,7 +2751,7 @@ type SetPrimaryZonesResponse struct {
 
 func (x *SetPrimaryZonesResponse) Reset() {
 	*x = SetPrimaryZonesResponse{}
-	mi := &file_kring_v1_operations_proto_msgTypes[31]
+	mi := &file_kring_v1_operations_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2763,7 @@ func (x *SetPrimaryZonesResponse) String() string {
 func (*SetPrimaryZonesResponse) ProtoMessage() {}
 
 func (x *SetPrimaryZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_operations_proto_msgTypes[31]
+	mi := &file_kring_v1_operations_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2776,7 @@ func (x *SetPrimaryZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPrimaryZonesResponse.ProtoReflect.Descriptor instead.
 func (*SetPrimaryZonesResponse) Descriptor() ([]byte, []int) {
-	return file_kring_v1_operations_proto_rawDescGZIP(), []int{31}
+	return file_kring_v1_operations_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetPrimaryZonesResponse) GetTableVersion() uint64 {
@@ -2766,7 +2907,7 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"I\n" +
 	"\x14SetRebalanceResponse\x121\n" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\"\x15\n" +
-	"\x13GetRebalanceRequest\"\xcc\x03\n" +
+	"\x13GetRebalanceRequest\"\x91\x04\n" +
 	"\x14GetRebalanceResponse\x121\n" +
 	"\trebalance\x18\x01 \x01(\v2\x13.kring.v1.RebalanceR\trebalance\x120\n" +
 	"\ttransfers\x18\x02 \x03(\v2\x12.kring.v1.TransferR\ttransfers\x12\x1d\n" +
@@ -2784,7 +2925,9 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x05nodes\x18\n" +
 	" \x03(\v2\x15.kring.v1.NodeBalanceR\x05nodes\x12\x1d\n" +
 	"\n" +
-	"limited_by\x18\v \x01(\tR\tlimitedBy\"\x94\x02\n" +
+	"limited_by\x18\v \x01(\tR\tlimitedBy\x12+\n" +
+	"\x06chosen\x18\f \x01(\v2\x13.kring.v1.RebalanceR\x06chosen\x12\x16\n" +
+	"\x06outrun\x18\r \x01(\tR\x06outrun\"\xc5\x02\n" +
 	"\bTransfer\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -2796,7 +2939,9 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x13started_unix_millis\x18\x06 \x01(\x03R\x11startedUnixMillis\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x14\n" +
 	"\x05phase\x18\b \x01(\tR\x05phase\x12(\n" +
-	"\x10bytes_per_second\x18\t \x01(\x04R\x0ebytesPerSecond\"\xa9\x01\n" +
+	"\x10bytes_per_second\x18\t \x01(\x04R\x0ebytesPerSecond\x12/\n" +
+	"\aaccount\x18\n" +
+	" \x01(\v2\x15.kring.v1.MoveAccountR\aaccount\"\xa9\x01\n" +
 	"\rClientLatency\x12.\n" +
 	"\x13requests_per_second\x18\x01 \x01(\x01R\x11requestsPerSecond\x12\x1d\n" +
 	"\n" +
@@ -2865,7 +3010,21 @@ const file_kring_v1_operations_proto_rawDesc = "" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rPHASE_WAITING\x10\x01\x12\x12\n" +
 	"\x0ePHASE_SNAPSHOT\x10\x02\x12\r\n" +
-	"\tPHASE_LOG\x10\x03\"\x83\x01\n" +
+	"\tPHASE_LOG\x10\x03\"\xeb\x02\n" +
+	"\vMoveAccount\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\tR\x02to\x12\x14\n" +
+	"\x05begun\x18\x03 \x01(\bR\x05begun\x12\x1d\n" +
+	"\n" +
+	"copy_bytes\x18\x04 \x01(\x04R\tcopyBytes\x12\x1b\n" +
+	"\tlog_bytes\x18\x05 \x01(\x04R\blogBytes\x12\x1d\n" +
+	"\n" +
+	"kept_bytes\x18\x06 \x01(\x04R\tkeptBytes\x121\n" +
+	"\x15sent_bytes_per_second\x18\a \x01(\x04R\x12sentBytesPerSecond\x127\n" +
+	"\x18written_bytes_per_second\x18\b \x01(\x04R\x15writtenBytesPerSecond\x123\n" +
+	"\x16hurry_bytes_per_second\x18\t \x01(\x04R\x13hurryBytesPerSecond\x12\x1c\n" +
+	"\tabandoned\x18\n" +
+	" \x01(\rR\tabandoned\"\x83\x01\n" +
 	"\rLatencyCounts\x12!\n" +
 	"\fupper_micros\x18\x01 \x03(\x04R\vupperMicros\x12\x16\n" +
 	"\x06counts\x18\x02 \x03(\x04R\x06counts\x12\x1f\n" +
@@ -2924,7 +3083,7 @@ func file_kring_v1_operations_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_operations_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_kring_v1_operations_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_kring_v1_operations_proto_goTypes = []any{
 	(OperationKind)(0),              // 0: kring.v1.OperationKind
 	(OperationState)(0),             // 1: kring.v1.OperationState
@@ -2957,15 +3116,16 @@ var file_kring_v1_operations_proto_goTypes = []any{
 	(*Event)(nil),                   // 28: kring.v1.Event
 	(*MemberOverride)(nil),          // 29: kring.v1.MemberOverride
 	(*TransferProgress)(nil),        // 30: kring.v1.TransferProgress
-	(*LatencyCounts)(nil),           // 31: kring.v1.LatencyCounts
-	(*SetDefaultTTLRequest)(nil),    // 32: kring.v1.SetDefaultTTLRequest
-	(*SetDefaultTTLResponse)(nil),   // 33: kring.v1.SetDefaultTTLResponse
-	(*SetPrimaryZonesRequest)(nil),  // 34: kring.v1.SetPrimaryZonesRequest
-	(*SetPrimaryZonesResponse)(nil), // 35: kring.v1.SetPrimaryZonesResponse
-	(*Replica)(nil),                 // 36: kring.v1.Replica
-	(*DefaultTTL)(nil),              // 37: kring.v1.DefaultTTL
-	(*SetSidelineRequest)(nil),      // 38: kring.v1.SetSidelineRequest
-	(*SetSidelineResponse)(nil),     // 39: kring.v1.SetSidelineResponse
+	(*MoveAccount)(nil),             // 31: kring.v1.MoveAccount
+	(*LatencyCounts)(nil),           // 32: kring.v1.LatencyCounts
+	(*SetDefaultTTLRequest)(nil),    // 33: kring.v1.SetDefaultTTLRequest
+	(*SetDefaultTTLResponse)(nil),   // 34: kring.v1.SetDefaultTTLResponse
+	(*SetPrimaryZonesRequest)(nil),  // 35: kring.v1.SetPrimaryZonesRequest
+	(*SetPrimaryZonesResponse)(nil), // 36: kring.v1.SetPrimaryZonesResponse
+	(*Replica)(nil),                 // 37: kring.v1.Replica
+	(*DefaultTTL)(nil),              // 38: kring.v1.DefaultTTL
+	(*SetSidelineRequest)(nil),      // 39: kring.v1.SetSidelineRequest
+	(*SetSidelineResponse)(nil),     // 40: kring.v1.SetSidelineResponse
 }
 var file_kring_v1_operations_proto_depIdxs = []int32{
 	0,  // 0: kring.v1.Operation.kind:type_name -> kring.v1.OperationKind
@@ -2993,35 +3153,37 @@ var file_kring_v1_operations_proto_depIdxs = []int32{
 	24, // 22: kring.v1.GetRebalanceResponse.transfers:type_name -> kring.v1.Transfer
 	25, // 23: kring.v1.GetRebalanceResponse.clients:type_name -> kring.v1.ClientLatency
 	11, // 24: kring.v1.GetRebalanceResponse.nodes:type_name -> kring.v1.NodeBalance
-	28, // 25: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
-	2,  // 26: kring.v1.Event.type:type_name -> kring.v1.Event.Type
-	36, // 27: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
-	3,  // 28: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
-	37, // 29: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
-	37, // 30: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
-	7,  // 31: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
-	14, // 32: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
-	16, // 33: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
-	20, // 34: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
-	32, // 35: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
-	38, // 36: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
-	34, // 37: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
-	22, // 38: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
-	26, // 39: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
-	8,  // 40: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
-	15, // 41: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
-	17, // 42: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
-	21, // 43: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
-	33, // 44: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
-	39, // 45: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
-	35, // 46: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
-	23, // 47: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
-	27, // 48: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
-	40, // [40:49] is the sub-list for method output_type
-	31, // [31:40] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	18, // 25: kring.v1.GetRebalanceResponse.chosen:type_name -> kring.v1.Rebalance
+	31, // 26: kring.v1.Transfer.account:type_name -> kring.v1.MoveAccount
+	28, // 27: kring.v1.WatchEventsResponse.events:type_name -> kring.v1.Event
+	2,  // 28: kring.v1.Event.type:type_name -> kring.v1.Event.Type
+	37, // 29: kring.v1.TransferProgress.from:type_name -> kring.v1.Replica
+	3,  // 30: kring.v1.TransferProgress.phase:type_name -> kring.v1.TransferProgress.Phase
+	38, // 31: kring.v1.SetDefaultTTLRequest.rule:type_name -> kring.v1.DefaultTTL
+	38, // 32: kring.v1.SetDefaultTTLResponse.rules:type_name -> kring.v1.DefaultTTL
+	7,  // 33: kring.v1.OperationsService.StartOperation:input_type -> kring.v1.StartOperationRequest
+	14, // 34: kring.v1.OperationsService.ChangeOperation:input_type -> kring.v1.ChangeOperationRequest
+	16, // 35: kring.v1.OperationsService.ListOperations:input_type -> kring.v1.ListOperationsRequest
+	20, // 36: kring.v1.OperationsService.SetRebalance:input_type -> kring.v1.SetRebalanceRequest
+	33, // 37: kring.v1.OperationsService.SetDefaultTTL:input_type -> kring.v1.SetDefaultTTLRequest
+	39, // 38: kring.v1.OperationsService.SetSideline:input_type -> kring.v1.SetSidelineRequest
+	35, // 39: kring.v1.OperationsService.SetPrimaryZones:input_type -> kring.v1.SetPrimaryZonesRequest
+	22, // 40: kring.v1.OperationsService.GetRebalance:input_type -> kring.v1.GetRebalanceRequest
+	26, // 41: kring.v1.OperationsService.WatchEvents:input_type -> kring.v1.WatchEventsRequest
+	8,  // 42: kring.v1.OperationsService.StartOperation:output_type -> kring.v1.StartOperationResponse
+	15, // 43: kring.v1.OperationsService.ChangeOperation:output_type -> kring.v1.ChangeOperationResponse
+	17, // 44: kring.v1.OperationsService.ListOperations:output_type -> kring.v1.ListOperationsResponse
+	21, // 45: kring.v1.OperationsService.SetRebalance:output_type -> kring.v1.SetRebalanceResponse
+	34, // 46: kring.v1.OperationsService.SetDefaultTTL:output_type -> kring.v1.SetDefaultTTLResponse
+	40, // 47: kring.v1.OperationsService.SetSideline:output_type -> kring.v1.SetSidelineResponse
+	36, // 48: kring.v1.OperationsService.SetPrimaryZones:output_type -> kring.v1.SetPrimaryZonesResponse
+	23, // 49: kring.v1.OperationsService.GetRebalance:output_type -> kring.v1.GetRebalanceResponse
+	27, // 50: kring.v1.OperationsService.WatchEvents:output_type -> kring.v1.WatchEventsResponse
+	42, // [42:51] is the sub-list for method output_type
+	33, // [33:42] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_operations_proto_init() }
@@ -3037,7 +3199,7 @@ func file_kring_v1_operations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_operations_proto_rawDesc), len(file_kring_v1_operations_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
