@@ -64,6 +64,11 @@ func (v *virtual) loadOf(m *member) (sizes *kringv1.CopySizes) {
 // countedCalls makes each call that is load. Those of a batch stream have the names of their ops.
 func countedCalls(ctx context.Context, v *virtual) map[string]func() error {
 	c, key := v.client(), []byte("k")
+	conn, err := grpc.NewClient("passthrough:///"+v.coordinator.current().Members[0].Address,
+		append(v.via.dialOptions(clientHost), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+	require.NoError(v.t, err)
+	v.t.Cleanup(func() { require.NoError(v.t, conn.Close()) })
+	data := kringv1.NewDataServiceClient(conn)
 	return map[string]func() error{
 		"Batch":        func() error { _, err := c.Put(ctx, key, []byte("1")); return err },
 		"OP_GET":       func() error { _, err := c.Get(ctx, key); return err },
@@ -73,18 +78,17 @@ func countedCalls(ctx context.Context, v *virtual) map[string]func() error {
 		"OP_INCREMENT": func() error { _, _, err := c.Incr(ctx, key, 1); return err },
 		"OP_TOUCH":     func() error { _, err := c.Touch(ctx, key, time.Hour); return err },
 		"OP_TRANSACT":  func() error { _, err := c.Atomic(ctx, []client.Op{{Kind: client.OpGet, Key: key}}); return err },
-		"Single":       func() error { v.request(&kringv1.Request{Op: kringv1.Op_OP_GET, Key: key}); return nil },
-		"Scan":         func() error { _, err := c.CountKeys(ctx, client.Range{}); return err },
-		"Feed":         func() error { return readOldChanges(ctx, v, key) },
+		"Single": func() error {
+			_, err := data.Single(ctx, &kringv1.Request{Op: kringv1.Op_OP_GET, Key: key, Epoch: uint64(v.coordinator.current().Partitions[0].Epoch)})
+			return err
+		},
+		"Scan": func() error { _, err := c.CountKeys(ctx, client.Range{}); return err },
+		"Feed": func() error { return readOldChanges(ctx, v, conn, key) },
 	}
 }
 
 // readOldChanges reads the changes of a key through a feed. A watch would also make other calls.
-func readOldChanges(ctx context.Context, v *virtual, key []byte) error {
-	conn, err := grpc.NewClient("passthrough:///"+v.coordinator.current().Members[0].Address,
-		append(v.via.dialOptions(clientHost), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
-	require.NoError(v.t, err)
-	defer func() { require.NoError(v.t, conn.Close()) }()
+func readOldChanges(ctx context.Context, v *virtual, conn *grpc.ClientConn, key []byte) error {
 	stream, err := kringv1.NewFeedServiceClient(conn).Feed(ctx)
 	require.NoError(v.t, err)
 	require.NoError(v.t, stream.Send(&kringv1.FeedRequest{Number: 1, Add: []*kringv1.FeedFilter{{Key: key}}, Read: []*kringv1.FeedPosition{{}}}))
@@ -96,7 +100,7 @@ func readOldChanges(ctx context.Context, v *virtual, key []byte) error {
 }
 
 // Each call of REST, Redis's port, the Go client and the command line reaches a node through these calls. Each one must count exactly
-// once, and "kring busy" must still see it after a survey.
+// once, for the balance and for the pacing of moves, and "kring busy" must still see it after a survey.
 func TestVirtualEveryCallIsCountedOrExempt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		v := unstartedVirtual(t)
@@ -110,15 +114,27 @@ func TestVirtualEveryCallIsCountedOrExempt(t *testing.T) {
 			v.pass(10 * time.Second)
 			v.loadOf(m)
 			require.Empty(t, busyPartitions(t, m), name)
+			load, latencies := v.coordinator.beat(m.id).GetClientLoad(), v.coordinator.latencies()
 			for range times {
 				require.NoError(t, counted[name](), name)
 			}
 			require.Equal(t, []uint64{times}, v.loadOf(m).GetLoads(), name)
 			require.Len(t, busyPartitions(t, m), 1, name)
+			v.pass(time.Second)
+			require.EqualValues(t, times, v.coordinator.beat(m.id).GetClientLoad()-load, "%s: the pacing of moves sees it", name)
+			if name != "Feed" { // no client waits for an answer
+				require.EqualValues(t, times, v.coordinator.latencies()-latencies, "%s: the throttle sees its latency", name)
+			}
 		}
 		known := slices.AppendSeq(slices.Concat(slices.Collect(maps.Values(exempt))...), maps.Keys(counted))
 		require.ElementsMatch(t, known, callsOfNodes(), "count a new call in package survey, or name it as exempt")
 	})
+}
+
+func (m *coordinator) latencies() uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.measured
 }
 
 func busyPartitions(t *testing.T, m *member) []*kringv1.GetBusyResponse_Busy {

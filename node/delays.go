@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/stall"
+	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -75,7 +76,7 @@ func (d distances) updated(t *ring.Table, peers []replica.Delay) distances {
 }
 
 // report adds the delays to a heartbeat if they are due.
-func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, t *ring.Table, stats *store.Stats, now time.Time) {
+func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, moves *budget.Budget, t *ring.Table, stats *store.Stats, now time.Time) {
 	d.chores = d.chores || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
 	passed := now.Sub(d.at)
 	if passed < delaysEvery {
@@ -89,9 +90,10 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, t *ring.
 	d.distances = d.distances.updated(t, peers)
 	cpu, cores := stall.CPU()
 	d.quota = d.coresOr(cores)
+	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / d.quota) }
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
-		CpuPercent: uint32(100 * (cpu - d.cpu).Seconds() / passed.Seconds() / d.quota),
+		CpuPercent: percent(cpu - d.cpu), MovesCpuPercent: percent(min(moves.TakeCPU(), cpu-d.cpu)), Millicores: uint32(1000 * d.quota),
 	}
 	// In a large cluster, the followers of this node's partitions matter most.
 	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })

@@ -27,7 +27,7 @@
 //  2. If the primary's log cannot supply what the joiner lacks, the protocol requests a snapshot. The joiner asks the primary
 //     for it (move_receive.go).
 //  3. The primary sends the snapshot in chunks (move_send.go), within the coordinators' limits (package budget). It keeps the later
-//     entries in its log (move_pins.go).
+//     entries in its log (package account).
 //  4. The joiner installs the snapshot into a new generation of its store, and the protocol switches to that (incoming.finish).
 //     The later entries follow as for any write. Heartbeats report the progress (move_progress.go).
 //  5. When the joiner has caught up, the primary asks the coordinators to add it to the in-sync set (change.go).

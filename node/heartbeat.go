@@ -71,6 +71,8 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		TransferBytesSent:     n.pacedSent.Load(),
 		TransferBytesReceived: n.pacedReceived.Load(),
 		MoveTimes:             n.budget.Times(),
+		MoveAccounts:          n.accounts.Report(n.table.Load(), n.self(), next.at),
+		ClientLoad:            n.meter.Load(),
 		NewestLevel:           ring.NewestLevel,
 		BackingUp:             n.backups.WasActive(),
 		Concerns:              n.cfg.Concerns.Get(),
@@ -81,13 +83,12 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	}
 	req.KeptUnixNanos, req.AccessVersion = n.engine.keptUnixNanos(), n.access.Load().Version()
 	if t := n.table.Load(); t != nil {
-		n.pins.sweep(n.self(), t, next.at)
 		req.TableVersion, req.PartitionsAhead = t.Version, uint32(n.engine.ahead(t))
 	}
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
 	n.checker.Report(req)
-	n.delays.report(req, n.engine, n.table.Load(), &stats, next.at)
+	n.delays.report(req, n.engine, n.budget, n.table.Load(), &stats, next.at)
 	n.pacer.SetCores(n.delays.quota)
 	n.repairer.Report(req, stats)
 	*last = next

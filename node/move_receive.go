@@ -139,7 +139,11 @@ func (r *receiver) next(ctx context.Context, now time.Time) (inCtx context.Conte
 			}
 			continue
 		}
-		if missing := missingCopies(t, request.Partition); missing > most {
+		missing := missingCopies(t, request.Partition)
+		if r.node.budget.Rereplicates(request.Partition) { // a dead copy stays in an in-sync set that cannot shrink
+			missing = max(missing, 1)
+		}
+		if missing > most {
 			best, most = i, missing
 		}
 	}

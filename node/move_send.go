@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/movecost"
+	"github.com/kringdb/kring/node/internal/account"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -21,7 +23,9 @@ import (
 
 const (
 	moveStall = 15 * time.Second // a snapshot without progress for this long is aborted
-	moveAlive = moveStall / 3    // how often a sender that waits for a limit shows that it is alive
+	// moveRest is how long a joiner waits after its snapshot was abandoned. The sender frees the space meanwhile.
+	moveRest  = 5 * time.Second
+	moveAlive = moveStall / 3 // how often a sender that waits for a limit shows that it is alive
 )
 
 // Snapshot sends a partition to one of its joiners. This node must be the primary.
@@ -61,23 +65,30 @@ type outgoing struct {
 	joiner ring.Replica
 	stream grpc.ServerStreamingServer[kringv1.SnapshotChunk]
 
-	begun bool // movecost.Copy is counted
+	begun   bool                            // movecost.Copy is counted
+	account atomic.Pointer[account.Sending] // nil until the snapshot is open
 
 	mu    sync.Mutex
 	moved time.Time // time of the last progress
 }
 
-// watch returns when the snapshot has been sent. It returns early if sending makes no progress, or if the replica
-// no longer joins the partition. gRPC ends the stream when its handler returns. That also ends a Send that is blocked
+// watch returns when the snapshot has been sent. It returns early if sending makes no progress, if the move is abandoned, or if the
+// replica no longer joins the partition. gRPC ends the stream when its handler returns. That also ends a Send that is blocked
 // because the joiner does not read.
 func (o *outgoing) watch(done <-chan error) error {
 	o.progress()
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
+		var abandoned <-chan struct{}
+		if sending := o.account.Load(); sending != nil {
+			abandoned = sending.Abandoned()
+		}
 		select {
 		case err := <-done:
 			return err
+		case <-abandoned:
+			return kverr.Retry(kverr.Unavailable, moveRest, "the snapshot keeps too much of the sender's disk")
 		case <-o.stream.Context().Done():
 			return kverr.New(kverr.Canceled, "the joiner went away")
 		case now := <-ticker.C:
@@ -111,15 +122,14 @@ func (o *outgoing) run() (err error) {
 	if err != nil {
 		return fmt.Errorf("node: partition %d: snapshot: %w", o.id, err)
 	}
+	sending := n.accounts.Begin(o.id, o.joiner, snapshot)
+	o.account.Store(sending)
 	defer func() {
-		if err == nil {
-			n.pins.keep(o.id, o.joiner, snapshot)
-		} else {
-			err = errors.Join(err, snapshot.Close())
-		}
+		sending.End(err == nil)
+		err = errors.Join(err, snapshot.Close())
 	}()
 	header := &kringv1.SnapshotChunk{Header: &kringv1.SnapshotHeader{
-		Seq: snapshot.Seq(), SeqEpoch: uint64(snapshot.SeqEpoch()), HybridTime: snapshot.HybridTime(), Bytes: snapshot.Bytes(),
+		Seq: snapshot.Seq(), SeqEpoch: uint64(snapshot.SeqEpoch()), HybridTime: snapshot.HybridTime(), Bytes: sending.Size(),
 		Requests: n.engine.requests(o.id),
 	}}
 	if err := o.send(header); err != nil {
@@ -196,6 +206,7 @@ func (o *outgoing) put(chunk *kringv1.SnapshotChunk, size int) error {
 		return kverr.FromGRPC(err)
 	}
 	o.node.sentToJoiner(o.id, viaSnapshot, size)
+	o.account.Load().Sent(size)
 	o.progress()
 	return nil
 }

@@ -182,10 +182,7 @@ func TestSlowJoinerNeedsOneSnapshot(t *testing.T) {
 	require.Positive(t, counted(t, m.node.metrics.receivedBytes[viaLog][1]))
 	await.Until(t, "the log is no longer kept for a joiner", func() bool {
 		for _, other := range c.members {
-			other.node.pins.mu.Lock()
-			left := len(other.node.pins.of)
-			other.node.pins.mu.Unlock()
-			if left > 0 {
+			if len(c.coordinator.beat(other.id).GetMoveAccounts()) > 0 {
 				return false
 			}
 		}

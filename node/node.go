@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/account"
 	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
@@ -85,7 +86,7 @@ type Node struct {
 	usage        *usage.Server
 	moveProgress moveProgress
 	catchUp      catchUp
-	pins         pins
+	accounts     *account.Book
 	backups      backupServer
 	fence        fence.Server
 	sending      sync.WaitGroup // snapshots that are being sent
@@ -135,7 +136,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.pacer = pacerOf(cfg.Store, n.log)
 	n.budget = budget.New(n.pacer)
-	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
+	n.delays.cores, n.traffic = cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
 	var err error
 	n.fullPeers.table = &n.table
@@ -211,6 +212,7 @@ func (n *Node) Run(ctx context.Context) error {
 	// Stop waits for the handlers, because they use parts that are closed after the server.
 	options := append(codec.ServerOptions(), grpc.WaitForHandlers(true))
 	options = append(options, guard.ServerOptions(n.checkToken, n.audit)...)
+	options = append(options, grpc.ChainUnaryInterceptor(n.directWaits.measureCalls))
 	server := grpc.NewServer(append(options, n.cfg.ServerOptions...)...)
 	if n.cfg.Services != nil {
 		n.cfg.Services(server)
@@ -271,7 +273,6 @@ func (n *Node) Run(ctx context.Context) error {
 	tasks.Wait()
 	n.receiving.Wait()
 	n.sending.Wait()
-	n.pins.end()
 	n.traffic.Audit.Flush()
 	n.metrics.unregister()
 	return errors.Join(err, n.coordinators.Close())

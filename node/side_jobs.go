@@ -32,7 +32,7 @@ func (n *Node) createSideJobs() {
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
 	n.meter = survey.NewMeter(n.partitionCount)
-	n.surveyor = newSurveyor(n)
+	n.surveyor, n.accounts = newSurveyor(n), newAccounts(n)
 	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.meter.CountChanges}
 	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
 	n.checker, n.repairer = integrity.New(&integrity.Config{

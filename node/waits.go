@@ -1,11 +1,16 @@
 package node
 
 import (
+	"context"
 	"math"
 	"math/bits"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/node/internal/survey"
+	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -40,6 +45,24 @@ func (w *waits) take(period time.Duration) *kringv1.LatencyCounts {
 		return nil
 	}
 	return counts
+}
+
+// measureCalls counts the latency of the unary calls with which Go clients read and write. A large listing counts as several requests, as
+// in the meter of load, and each of them has its part of the time.
+func (w *waits) measureCalls(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	began := time.Now()
+	resp, err := handle(ctx, req)
+	var requests uint64
+	switch resp := resp.(type) {
+	case *kringv1.Response:
+		requests = 1
+	case *kringv1.ScanResponse:
+		requests = survey.RequestsOf(resp)
+	}
+	if requests > 0 && err == nil && !guard.FromGateway(ctx) {
+		w.count(time.Since(began)/time.Duration(requests), requests)
+	}
+	return resp, err
 }
 
 // measure counts an answered request: its latency if that is measured, and whether it failed because of this node.

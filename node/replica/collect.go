@@ -66,13 +66,10 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 		if windowed {
 			q.backlog.send(c.now, used)
 		}
-		switch {
-		case paced:
-			m.seen = p.last
+		if paced {
 			f.Pace.Sent(p.id, used)
-		case allowance != everything:
-			m.seen += m.next - before
 		}
+		m.spend(p, m.next-before)
 		if m.next <= p.last && !m.inFlight && !m.windowShut() {
 			m.due = true // did not fit
 			q.due = append(q.due, p)
@@ -88,9 +85,23 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 
 const everything = math.MaxUint64
 
-// allowance returns how many entries may go to m now. A joiner for which no commit waits gets as many as were appended
-// since the last time, unless its pace allows more. If the result is 0, m gets at most a message without entries, which
-// tells it the epoch.
+// catchUpFactor is how many entries a joiner may get for each appended one, whatever its pace allows. So it gains on the writes at least
+// as fast as it fell behind.
+const catchUpFactor = 2
+
+// earned returns a count of the entries that joiners may get regardless of their pace. Only its growth matters (member.spent).
+func (p *partition) earned() uint64 { return catchUpFactor * p.last }
+
+// spend counts entries that were sent to m. Only a joiner that is catching up from the log saves what it has earned.
+func (m *member) spend(p *partition, entries uint64) {
+	m.spent = min(m.spent+entries, p.earned())
+	if m.next > p.last || m.needsSnapshot {
+		m.spent = p.earned()
+	}
+}
+
+// allowance returns how many entries may go to m now. A joiner for which no commit waits gets what it has earned, unless its pace allows
+// more. If the result is 0, m gets at most a message without entries, which tells it the epoch.
 func (c *Core) allowance(p *partition, m *member, pace Pace) (entries uint64, paced bool) {
 	switch {
 	case pace == nil || m.inSync || m.next > p.last || m.inFlight || m.windowShut() || c.counted(m):
@@ -98,7 +109,7 @@ func (c *Core) allowance(p *partition, m *member, pace Pace) (entries uint64, pa
 	case pace.MaySend(p.id):
 		return everything, true
 	}
-	return p.last - min(m.seen, p.last), false
+	return p.earned() - min(m.spent, p.earned()), false
 }
 
 func (c *Core) collectAcks(q *peer, f *Frame) {

@@ -398,8 +398,8 @@ type Frame struct {
 // traffic. Collect consults Pace for the partitions of which this node is the primary.
 type Pace interface {
 	// MaySend reports whether a joiner of partition p may get entries now. If not, the caller must call Collect again
-	// once it may. Until then, Collect sends as many entries as are appended, so that the joiner does not fall further
-	// behind.
+	// once it may. Until then, Collect sends twice as many entries as are appended, so that the joiner catches up at any
+	// pace.
 	MaySend(p ring.PartitionID) bool
 	// Sent reports how many bytes were sent after MaySend allowed it.
 	Sent(p ring.PartitionID, bytes int)

@@ -85,7 +85,7 @@ func (h *heldBack) MaySend(ring.PartitionID) bool      { return h.open }
 func (h *heldBack) Sent(_ ring.PartitionID, bytes int) { h.sent += bytes }
 
 // TestPaceOfJoiners makes a joiner unreachable while clients write. When it returns, its pace holds it back, so it gets
-// only as many entries as clients write meanwhile. It does not fall further behind, and writes do not wait for it, even
+// only twice as many entries as clients write meanwhile. So it gains on them, and writes do not wait for it, even
 // if it lacks few entries.
 func TestPaceOfJoiners(t *testing.T) {
 	for _, missed := range []int{nearlyEntries / 10, 3 * nearlyEntries} {
@@ -125,10 +125,11 @@ func testPaceOfJoiners(t *testing.T, missed int) {
 	require.Zero(t, pace.sent)
 	require.False(t, n3.peer.stuck, "what it has not been sent says nothing of its disk")
 
-	write(500)
+	write(30)
 	require.Equal(t, p.last, p.committed, "the primary does not wait for it")
 	r.pass(5 * time.Second)
-	require.Equal(t, behind, p.last-there.last, "it falls behind no further")
+	behind -= 30
+	require.Equal(t, behind, p.last-there.last, "it gains as fast as clients write")
 	require.Zero(t, pace.sent)
 	here() // after a new connection, everything that n3 lacks is held back
 	r.pass(5 * time.Second)

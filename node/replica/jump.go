@@ -47,7 +47,7 @@ func (c *Core) jumpIfReady(p *partition) {
 		return
 	}
 	for i := range p.members {
-		p.members[i].seen = p.last // a joiner need not keep up with the skipped seqs
+		p.members[i].spent = p.earned() // a joiner need not keep up with the skipped seqs
 	}
 	c.beginEpoch(p)
 }

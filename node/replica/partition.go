@@ -131,7 +131,7 @@ type member struct {
 	barrier       uint64 // newest acked one
 	barrierSent   uint64
 	progress      Time   // when match last rose, or the entry after it was last sent
-	seen          uint64 // a joiner whose pace is limited may get as many entries as were appended after this one
+	spent         uint64 // of partition.earned, by a joiner
 	ahead         int    // bytes of entries sent to a joiner since it had acked everything
 	toldEnd       bool   // has reported in this epoch where its log ends
 	end           logEnd // zero: not reported

@@ -100,7 +100,7 @@ func (c *Core) peerUp(ev *PeerUp) {
 	for _, p := range c.all {
 		if m := p.member(q); m != nil {
 			c.rewind(p, m)
-			m.seen = p.last
+			m.spent = p.earned()
 			c.sendDue(p, m)
 		}
 		if p.role == roleFollower && p.primary == q {
@@ -191,7 +191,7 @@ func (c *Core) received(ev *Received) {
 		for _, p := range c.all {
 			if m := p.member(q); m != nil {
 				c.rewind(p, m)
-				m.seen = p.last
+				m.spent = p.earned()
 				c.sendDue(p, m)
 			}
 		}

@@ -27,13 +27,14 @@ type diskSnapshot struct {
 	epoch      ring.Epoch
 	hybrid     uint64
 	bytes      uint64
-	pin        uint64 // entries after seq have this address or a higher one
 	number     uint64 // of this snapshot, in order of opening
+	needsNoLog bool   // it is a Frozen; guarded by disk.mu
 
 	mu    sync.Mutex // taken after disk.open and before disk.mu
 	db    *view
-	space int    // index in itemSpaces of the key space being read
-	from  []byte // key to continue at; nil: begin the key space
+	began *tableSizes // at the first call of Kept
+	space int         // index in itemSpaces of the key space being read
+	from  []byte      // key to continue at; nil: begin the key space
 
 	iter    *pebble.Iterator // at from; nil: none
 	expiry  *time.Timer      // closes iter
@@ -65,12 +66,10 @@ func (d *disk) beginSnapshot(id ring.PartitionID) (*diskSnapshot, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := &diskSnapshot{disk: d, partition: id, generation: firstGeneration, pin: d.log.Tail(), db: d.newView()}
+	s := &diskSnapshot{disk: d, partition: id, generation: firstGeneration, db: d.newView()}
+	d.files.limitView(s.db.number)
 	if p := d.partitions.get(id); p != nil {
 		s.generation, s.seq, s.epoch, s.hybrid = p.generation, p.applied, p.run.epochOf(p.applied), p.hybrid
-		if p.run.holds(s.seq + 1) {
-			s.pin = p.run.at(s.seq + 1).Address()
-		}
 	}
 	d.snapshotCount++
 	s.number = d.snapshotCount

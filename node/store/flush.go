@@ -35,6 +35,7 @@ type flusher struct {
 	flushing sync.Mutex    // one flush at a time
 	worker                 // due: something changed since the last flush, or the disk is full
 	full     chan struct{} // capacity 1: enough was applied for a flush, or the disk has become low
+	kept     keptLog
 }
 
 // flushEveryFull is the longest wait for a flush while the disk is full. It also applies if space is short and there
@@ -252,12 +253,10 @@ func (d *disk) neededFrom() uint64 {
 			from = min(from, p.run.at(first).Address())
 		}
 	}
-	// On a full disk, snapshots do not keep the log. Otherwise the store could run out of space and stop. They do not keep
+	// On a full disk, moves do not keep the log. Otherwise the store could run out of space and stop. They do not keep
 	// a damaged log either, because the next start would fail on it.
 	if !d.space.full.Load() && d.log.Damaged() == 0 {
-		for s := range d.snapshots {
-			from = min(from, s.pin)
-		}
+		from = min(from, d.keptFrom())
 	}
 	return from
 }

@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -37,7 +36,7 @@ func (d *disk) Freeze(id ring.PartitionID) (Frozen, error) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s.pin = math.MaxUint64 // its reader needs no log
+	s.needsNoLog = true
 	return s, nil
 }
 

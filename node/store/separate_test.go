@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/account"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
 	"github.com/kringdb/kring/ring"
@@ -445,4 +446,35 @@ func TestCollectorOnFullDisk(t *testing.T) {
 	l.shrink(400)
 	await.Until(t, "there is room again", func() bool { return l.Stats().FreeBytes > 1<<20 && !l.Full() })
 	l.requireAll(l, 5)
+}
+
+// A snapshot keeps the value files that it can read, and the log from its partition's next entry on. It keeps nothing else.
+func TestSnapshotKeepsOnlyWhatItNeeds(t *testing.T) {
+	l := newLarge(t, largeOptions(vfs.NewMem()))
+	l.Write(6, storetest.Put(1, 1, "cold", "value"))
+	l.fill(100, 1)
+	snapshot, err := l.Snapshot(6)
+	require.NoError(t, err)
+	overwrite := func() (logBytes uint64) {
+		for range 5 {
+			l.fill(100, 1)
+			require.NoError(t, store.Collect(l.Store))
+		}
+		return l.Stats().LogBytes
+	}
+	const once = 100 * largeBytes
+	require.Less(t, overwrite(), uint64(once))
+	require.Less(t, l.valueBytes(), int64(3*once))
+	require.InEpsilon(t, once, snapshot.(account.Keeper).Kept(), 0.25)
+
+	disk := l.Store.(account.Store)
+	require.Zero(t, disk.LogSince(6, 1))
+	l.Write(6, storetest.Put(2, 1, "cold", "written"))
+	disk.KeepLog(map[ring.PartitionID]uint64{6: 1})
+	require.NoError(t, snapshot.Close())
+	require.Greater(t, overwrite(), uint64(5*once))
+	require.InEpsilon(t, 5*once, disk.LogSince(6, 1), 0.1)
+	require.InEpsilon(t, 5*once, disk.EntryBytes(5, l.seq-500, l.seq), 0.1)
+	disk.KeepLog(nil)
+	require.Less(t, overwrite(), uint64(once))
 }

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"io"
 	iofs "io/fs"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,9 +36,10 @@ type valueFiles struct {
 	mu        sync.Mutex // no other lock is taken while it is held
 	all       map[uint64]*valueFile
 	open      map[*valueFile]struct{}
-	bytes     int64 // of all sealed and retired files
-	views     map[uint64]struct{}
-	viewCount uint64 // opened so far
+	bytes     int64             // of all sealed and retired files
+	added     uint64            // files so far
+	views     map[uint64]uint64 // by number: the newest file that the view may read, as counted by added
+	viewCount uint64            // opened so far
 }
 
 type fileState uint8
@@ -56,6 +58,7 @@ type valueFile struct {
 	moved     bool     // handle may be of the removed segment
 	readers   int
 	damaged   atomic.Bool // a repair has searched it
+	ordinal   uint64      // valueFiles.added with this file
 	retiredAt uint64      // views up to this number may read it
 	// shrinksTo is the share of its uncompressed bytes that would be left after compression; 0: not known yet. Only
 	// the collector uses it.
@@ -64,14 +67,15 @@ type valueFile struct {
 
 func (f *valueFiles) init(fs vfs.FS, logDir, dataDir string) {
 	f.fs, f.logDir, f.dataDir = fs, logDir, dataDir
-	f.all, f.open, f.views = make(map[uint64]*valueFile), make(map[*valueFile]struct{}), make(map[uint64]struct{})
+	f.all, f.open, f.views = make(map[uint64]*valueFile), make(map[*valueFile]struct{}), make(map[uint64]uint64)
 }
 
 // add adds a growing file.
 func (f *valueFiles) add(number uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.all[number] = &valueFile{number: number}
+	f.added++
+	f.all[number] = &valueFile{number: number, ordinal: f.added}
 }
 
 // seal hands a growing file over to the collector.
@@ -275,8 +279,32 @@ func (f *valueFiles) beginView() (view uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.viewCount++
-	f.views[f.viewCount] = struct{}{}
+	f.views[f.viewCount] = math.MaxUint64
 	return f.viewCount
+}
+
+// limitView lets a long view keep only the files that exist now. Call it after the view's snapshot of Pebble was created.
+func (f *valueFiles) limitView(view uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.views[view] = f.added
+}
+
+// keeps reports whether a view may read a retired file. mu must be held.
+func (f *valueFiles) keeps(view uint64, file *valueFile) bool {
+	return view <= file.retiredAt && file.ordinal <= f.views[view]
+}
+
+// keptBy returns the bytes of the retired files that a view keeps.
+func (f *valueFiles) keptBy(view uint64) (bytes uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, file := range f.all {
+		if file.state == fileRetired && f.keeps(view, file) {
+			bytes += uint64(file.size)
+		}
+	}
+	return bytes
 }
 
 func (f *valueFiles) endView(view uint64) {
@@ -299,7 +327,7 @@ func (f *valueFiles) forget(file *valueFile) (ok bool, err error) {
 	f.mu.Lock()
 	ok = file.readers == 0 && f.all[file.number] == file // of two callers, only one removes it
 	for view := range f.views {
-		ok = ok && view > file.retiredAt
+		ok = ok && !f.keeps(view, file)
 	}
 	var handle vfs.File
 	if ok {

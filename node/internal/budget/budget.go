@@ -5,6 +5,7 @@ package budget
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -42,8 +43,10 @@ type Budget struct {
 	clients bool                    // moves pause for requests
 	moves   bucket
 	repairs bucket
+	hurried map[ring.PartitionID]*bucket // see Hurry
 
 	waited, paused, worked, received atomic.Int64 // see Times
+	computed                         atomic.Int64 // see TakeCPU
 }
 
 // bucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
@@ -91,6 +94,26 @@ func (b *Budget) Tell(limits *kringv1.TransferLimits) bool {
 	return true
 }
 
+// Hurry lets some partitions send so many bytes a second even if their bucket is overdrawn. A rate may be infinite. Hurry replaces the
+// previous call.
+func (b *Budget) Hurry(rates map[ring.PartitionID]float64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	before := b.hurried
+	b.hurried = make(map[ring.PartitionID]*bucket, len(rates))
+	for id, rate := range rates {
+		if math.IsInf(rate, 1) {
+			rate = 0
+		}
+		b.hurried[id] = cmp.Or(before[id], new(bucket))
+		b.hurried[id].setRate(rate, time.Now())
+	}
+	if len(rates) > 0 {
+		close(b.changed)
+		b.changed = make(chan struct{})
+	}
+}
+
 func (b *Budget) limits() *kringv1.TransferLimits {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -109,18 +132,30 @@ func (b *Budget) HasClients() bool {
 
 // NextChunkBytes returns the size of the next chunk of a snapshot. With larger chunks, a re-replication gets more of a busy node.
 func (b *Budget) NextChunkBytes(id ring.PartitionID) int {
-	if b.HasClients() && !rereplicates(b.limits(), id) {
+	if b.HasClients() && !b.Rereplicates(id) {
 		return busyChunkBytes
 	}
 	return ChunkBytes
 }
+
+// Rereplicates reports whether the coordinators count the moves of a partition as re-replications.
+func (b *Budget) Rereplicates(id ring.PartitionID) bool { return rereplicates(b.limits(), id) }
 
 func rereplicates(limits *kringv1.TransferLimits, id ring.PartitionID) bool {
 	_, found := slices.BinarySearch(limits.GetRepairs(), uint32(id))
 	return found
 }
 
-// of returns the bucket of a partition. mu must be held.
+// debt returns how long a partition must wait for bytes. mu must be held.
+func (b *Budget) debt(id ring.PartitionID) time.Duration {
+	wait := b.of(id).debt(time.Now())
+	if own := b.hurried[id]; own != nil {
+		return min(wait, own.debt(time.Now()))
+	}
+	return wait
+}
+
+// of returns the bucket that a partition shares with others. mu must be held.
 func (b *Budget) of(id ring.PartitionID) *bucket {
 	if rereplicates(b.told, id) {
 		return &b.repairs
@@ -128,14 +163,25 @@ func (b *Budget) of(id ring.PartitionID) *bucket {
 	return &b.moves
 }
 
+// charge takes bytes for a partition. One that hurries leaves no debt to the others beyond one message. mu must be held.
+func (b *Budget) charge(id ring.PartitionID, bytes int) {
+	shared, own := b.of(id), b.hurried[id]
+	if shared.debt(time.Now()) == 0 || own == nil {
+		shared.owed += float64(bytes)
+	}
+	if own != nil {
+		own.debt(time.Now())
+		own.owed += float64(bytes)
+	}
+}
+
 // Try takes bytes for a partition if its bucket is not overdrawn. Otherwise it returns how long the bucket stays overdrawn, and a
 // channel that is closed if that may have changed.
 func (b *Budget) Try(id ring.PartitionID, bytes int) (wait time.Duration, changed <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	bucket := b.of(id)
-	if wait = bucket.debt(time.Now()); wait == 0 {
-		bucket.owed += float64(bytes)
+	if wait = b.debt(id); wait == 0 {
+		b.charge(id, bytes)
 	}
 	return wait, b.changed
 }
@@ -144,9 +190,7 @@ func (b *Budget) Try(id ring.PartitionID, bytes int) (wait time.Duration, change
 func (b *Budget) Charge(id ring.PartitionID, bytes int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	bucket := b.of(id)
-	bucket.debt(time.Now())
-	bucket.owed += float64(bytes)
+	b.charge(id, bytes)
 }
 
 // Take waits until Try succeeds. Whenever it has waited for every, it calls waiting, which can tell the joiner that the sender is alive.
@@ -177,13 +221,17 @@ func (b *Budget) Take(ctx context.Context, id ring.PartitionID, bytes int, every
 // disk and for a processor, so the pause grows with the node's load.
 func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, worked time.Duration) {
 	job, began := pacer.Snapshot, time.Now()
-	if rereplicates(b.limits(), id) {
+	if b.Rereplicates(id) {
 		job = pacer.Rereplication
 	}
 	b.worked.Add(int64(worked))
+	b.computed.Add(int64(pacer.CPUOf(job, worked)))
 	b.pacer.Rest(ctx, job, worked, pacer.Due)
 	b.paused.Add(int64(time.Since(began)))
 }
+
+// TakeCPU estimates the CPU time of snapshots since the last call.
+func (b *Budget) TakeCPU() time.Duration { return time.Duration(b.computed.Swap(0)) }
 
 // NoteReceiving counts the time for which a joiner has waited for a chunk.
 func (b *Budget) NoteReceiving(took time.Duration) { b.received.Add(int64(took)) }

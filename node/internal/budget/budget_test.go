@@ -2,6 +2,7 @@ package budget
 
 import (
 	"context"
+	"math"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -95,6 +96,19 @@ func TestPaceOfTheSlow(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.Equal(t, kverr.Canceled, kverr.CodeOf(p.Take(ctx, 1, 1, time.Minute, nil)))
+	})
+}
+
+func TestHurriedMoveHasARateOfItsOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(pacer.New())
+		b.Tell(&kringv1.TransferLimits{BytesPerSecond: mib})
+		b.Hurry(map[ring.PartitionID]float64{1: 10 * mib, 2: math.Inf(1)})
+		require.InDelta(t, 10, takes(t, b, 1, 100*mib).Seconds(), 1)
+		require.Zero(t, takes(t, b, 2, 100*mib))
+		require.InDelta(t, 10, takes(t, b, 3, 10*mib).Seconds(), 0.5, "other moves keep to the limit, and pay no debts")
+		b.Hurry(nil)
+		require.InDelta(t, 10, takes(t, b, 2, 10*mib).Seconds(), 0.5)
 	})
 }
 

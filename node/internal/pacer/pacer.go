@@ -17,6 +17,22 @@ const (
 	movingFor    = 3 * time.Second        // after a move's last pause; it bridges the decisions between two moves
 )
 
+// A CPU quota stops the process in the middle of some turns, and those then last long without any pause. So only the estimated CPU time of
+// a turn counts against the quota.
+const (
+	longestComputed = 2 * time.Millisecond // a longer turn has mostly waited
+	chunkOverhead   = 2                    // gRPC, ingestion and garbage collection take about as long as the timed work on a chunk
+	mostOfQuota     = 0.8                  // replaces a higher share
+)
+
+// CPUOf estimates the CPU time that one turn of a job has cost.
+func CPUOf(job Job, worked time.Duration) time.Duration {
+	if jobs[job].moves {
+		return chunkOverhead * min(worked, longestComputed)
+	}
+	return min(worked, longestComputed)
+}
+
 // Urgency says which pauses a job can afford at the moment.
 type Urgency uint8
 
@@ -40,7 +56,7 @@ type Owner interface{ Pacer() *Pacer }
 // Pacer is safe for concurrent use.
 type Pacer struct {
 	mu    sync.Mutex
-	cores float64 // at most 1
+	cores float64
 	moved time.Time
 	lanes [len(jobs)]lane
 }
@@ -64,7 +80,7 @@ func New() *Pacer {
 func (p *Pacer) SetCores(cores float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.cores = min(cores, 1)
+	p.cores = cores
 }
 
 // SetShare replaces a job's usual share. With 0, the job does not pause.
@@ -104,7 +120,11 @@ func (p *Pacer) charge(job Job, worked time.Duration, urgency Urgency) (paid tim
 		p.moved = now
 	}
 	worked = min(worked, part.counted)
-	owed := max(lane.paid.Sub(now), -worked-rule.madeUp) + time.Duration(float64(worked)/part.share/p.cores)
+	lasts := float64(worked) / part.share
+	if p.cores < 1 {
+		lasts = max(lasts, float64(CPUOf(job, worked))/min(part.share, mostOfQuota)/p.cores)
+	}
+	owed := max(lane.paid.Sub(now), -worked-rule.madeUp) + time.Duration(lasts)
 	lane.paid = now.Add(min(owed, longestPause))
 	return lane.paid, owed > 0 || rule.shortest > 0
 }

@@ -41,20 +41,21 @@ func TestJobsKeepToTheirShares(t *testing.T) {
 		moving  bool
 		want    float64
 	}{
-		"a compaction":            {Compaction, CanWait, 1, ms, 8, false, 1. / 2},
-		"one beside moves":        {Compaction, CanWait, 1, ms, 8, true, 1. / 251},
-		"one that is due":         {Compaction, Due, 1, ms, 8, true, 1. / 2},
-		"an urgent one":           {Compaction, Urgent, 1, ms, 8, true, 1},
-		"one within a quota":      {Compaction, CanWait, 1, ms, 0.2, false, 1. / 10},
-		"one that waits for disk": {Compaction, CanWait, 1, 18 * ms, 8, false, 9. / 10},
-		"a flush beside moves":    {Flush, CanWait, 1, ms, 8, true, 1. / 7},
-		"a collection":            {Collection, CanWait, 1, ms, 8, true, 1. / 2},
-		"four calls of du":        {Usage, CanWait, 4, 200 * us, 8, false, 1. / 7},
-		"one move":                {Snapshot, CanWait, 1, ms, 8, false, 0.25},
-		"four moves":              {Snapshot, CanWait, 4, ms, 8, false, 0.25},
-		"moves within a quota":    {Snapshot, CanWait, 2, ms, 0.2, false, 0.05},
-		"a move on a busy node":   {Snapshot, CanWait, 1, 330 * ms, 8, false, 0.825},
-		"without clients":         {Rereplication, CanWait, 1, ms, 8, false, 1},
+		"a compaction":                {Compaction, CanWait, 1, ms, 8, false, 1. / 2},
+		"one beside moves":            {Compaction, CanWait, 1, ms, 8, true, 1. / 251},
+		"one that is due":             {Compaction, Due, 1, ms, 8, true, 1. / 2},
+		"an urgent one":               {Compaction, Urgent, 1, ms, 8, true, 1},
+		"one within a quota":          {Compaction, CanWait, 1, ms, 0.2, false, 1. / 10},
+		"one that waits for disk":     {Compaction, CanWait, 1, 18 * ms, 8, false, 9. / 10},
+		"a flush beside moves":        {Flush, CanWait, 1, ms, 8, true, 1. / 7},
+		"a collection":                {Collection, CanWait, 1, ms, 8, true, 1. / 2},
+		"four calls of du":            {Usage, CanWait, 4, 200 * us, 8, false, 1. / 7},
+		"one move":                    {Snapshot, CanWait, 1, ms, 8, false, 0.25},
+		"four moves":                  {Snapshot, CanWait, 4, ms, 8, false, 0.25},
+		"moves within a quota":        {Snapshot, CanWait, 2, ms, 0.2, false, 0.025},
+		"a move that the quota stops": {Snapshot, CanWait, 1, 25 * ms, 0.2, false, 0.25},
+		"a move on a busy node":       {Snapshot, CanWait, 1, 330 * ms, 8, false, 0.825},
+		"without clients":             {Rereplication, CanWait, 1, ms, 8, false, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := New()

@@ -42,13 +42,18 @@ func (m *Meter) CountRequest(req *kringv1.Request, bytes int) {
 	}
 }
 
+// RequestsOf returns for how many requests the keys of a listing count.
+func RequestsOf(resp *kringv1.ScanResponse) uint64 {
+	return 1 + max(resp.GetCount(), uint64(len(resp.GetItems())))/keysPerRequest
+}
+
 // CountScan adds a listing. Its work goes to the partitions of a sample of its keys, or else to some of those that were read.
 func (m *Meter) CountScan(read []ring.PartitionID, resp *kringv1.ScanResponse) {
 	items, bytes := resp.GetItems(), 0
 	for _, item := range items {
 		bytes += len(item.GetKey()) + len(item.GetValue())
 	}
-	reads := 1 + max(resp.GetCount(), uint64(len(items)))/keysPerRequest
+	reads := RequestsOf(resp)
 	samples := reads + uint64(traffic.Requests(bytes)) - 1
 	for i := range samples {
 		id, work := uint32(read[rand.IntN(len(read))]), Count{Bytes: uint64(bytes) / samples, Primary: 1}

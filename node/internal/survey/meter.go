@@ -85,6 +85,14 @@ func (m *Meter) Read() Counts {
 	return counts
 }
 
+// Load returns the work of all partitions since the start of the node, in small requests.
+func (m *Meter) Load() (load uint64) {
+	for id := range m.partitions() {
+		load += m.counters[id].primary.Load() + m.counters[id].near.Load()
+	}
+	return load
+}
+
 // Run keeps the readings for Busiest until ctx ends.
 func (m *Meter) Run(ctx context.Context) {
 	ticker := time.NewTicker(readEvery)

@@ -108,6 +108,15 @@ func (s *Surveyor) Report() *kringv1.CopySizes {
 	return &kringv1.CopySizes{}
 }
 
+// Size returns the size of a partition in the last answer. measured is false if that has none.
+func (s *Surveyor) Size(id ring.PartitionID) (bytes uint64, measured bool) {
+	result := s.result.Load()
+	if at, found := slices.BinarySearch(result.GetPartitions(), uint32(id)); found {
+		return result.GetBytes()[at], true
+	}
+	return 0, false
+}
+
 // Run measures on request until ctx ends.
 func (s *Surveyor) Run(ctx context.Context) {
 	for {

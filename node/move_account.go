@@ -1,0 +1,28 @@
+package node
+
+import (
+	"github.com/kringdb/kring/node/internal/account"
+	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/ring"
+)
+
+// newAccounts gives package account what it needs of n.
+func newAccounts(n *Node) *account.Book {
+	disk, ok := n.cfg.Store.(account.Store)
+	if !ok {
+		n.log.Warn("slow moves may start over, because the store is not the one that store.New returned")
+	}
+	return account.New(account.Config{
+		Store: disk, Log: n.log, Hurry: n.budget.Hurry,
+		Status: func() (status []replica.Status) {
+			n.engine.do(func(_ replica.Time, core *replica.Core) { status = core.Status() })
+			return status
+		},
+		Size: func(id ring.PartitionID) uint64 {
+			if bytes, measured := n.surveyor.Size(id); measured {
+				return bytes
+			}
+			return n.cfg.Store.Size(id)
+		},
+	})
+}
