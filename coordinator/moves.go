@@ -5,6 +5,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // pace lets the throttle check client latency, and updates the nodes' limits.
@@ -17,6 +18,16 @@ func (l *leader) pace(now time.Time) error {
 		l.moves.Look(t, v, l.machine.control().Rebalance, now)
 	}
 	return nil
+}
+
+// concernsOfMoves returns a warning while writes outrun the rate limit of moves.
+func concernsOfMoves(moves *plan.Moves, now time.Time) []*kringv1.Concern {
+	var report kringv1.GetRebalanceResponse
+	moves.Report(&report, now)
+	if report.GetOutrun() == "" {
+		return nil
+	}
+	return []*kringv1.Concern{concern.New(concern.MovesOutrun, "raise the limit with 'kring rebalance limits'", "%s", report.GetOutrun())}
 }
 
 // addMoves adds the metrics of moves, as the leader sees them. Other coordinators know of no moves.

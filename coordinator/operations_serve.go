@@ -182,26 +182,30 @@ func (c *Coordinator) getRebalance(context.Context, *kringv1.GetRebalanceRequest
 		return nil, err
 	}
 	now := time.Now()
-	resp := &kringv1.GetRebalanceResponse{Rebalance: c.machine.control().Rebalance}
-	c.moves.Report(resp, now)
 	l := c.left(now)
-	reasons := map[ring.PartitionID]string{}
+	resp := &kringv1.GetRebalanceResponse{Rebalance: l.Control.Rebalance, Chosen: l.Control.Chosen}
+	c.moves.Report(resp, now)
+	transfers := map[ring.PartitionID][]*kringv1.Transfer{}
+	for _, t := range resp.GetTransfers() {
+		transfers[ring.PartitionID(t.GetPartition())] = append(transfers[ring.PartitionID(t.GetPartition())], t)
+	}
 	for i := range l.Moves {
 		m := &l.Moves[i]
 		if m.To.IsZero() {
 			continue
 		}
+		left := m.Bytes
+		for _, t := range transfers[m.Partition] {
+			if !m.UnderWay || t.GetTo() != string(m.To.Node) {
+				continue
+			}
+			t.Reason, left = m.Reason.String(), left-min(left, t.GetBytesDone())
+			if t.GetAccount() != nil {
+				left = t.GetBytesTotal() - t.GetBytesDone()
+			}
+		}
 		resp.MovesLeft++
-		resp.BytesLeft += m.Bytes
-		if m.UnderWay {
-			reasons[m.Partition] = m.Reason.String()
-		}
-	}
-	for _, t := range resp.GetTransfers() {
-		resp.BytesLeft -= min(t.GetBytesDone(), resp.GetBytesLeft())
-		if reason := reasons[ring.PartitionID(t.GetPartition())]; reason != "" {
-			t.Reason = reason
-		}
+		resp.BytesLeft += left
 	}
 	resp.EtaMillis = l.MillisLeft()
 	resp.Nodes = l.Balance()

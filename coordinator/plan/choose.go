@@ -49,7 +49,7 @@ func (in *Input) parts(p ring.PartitionID) uint32 {
 
 // While clients send requests, a node has only busyPlaces moves in progress: one sends its data while the other one is decided. More
 // would share the same budget, so each would end later, and a move gives relief only at its end. Re-replications may take twice as many
-// places, so they never wait for other moves.
+// places.
 const busyPlaces = 2
 
 // slots counts moves in parts of a place: those that each node receives, those that it sends as a primary, and the total.
@@ -99,7 +99,8 @@ func (s *slots) free(p *ring.Partition, to ring.NodeID, at rank) bool {
 func (m *Plan) choose(in *Input) {
 	t := in.Table
 	m.changes, m.wishes, m.state = nil, nil, Counts{Cramped: m.cramped}
-	used := newSlots(in, in.HasClients)
+	// A re-replication takes the place of any other move, so only its own kind counts against it. The nodes slow the others down meanwhile.
+	used, rereplicating := newSlots(in, in.HasClients), newSlots(in, in.HasClients)
 	var queues [ranks][]ring.PartitionID
 	for i := range m.seen {
 		v := &m.seen[i]
@@ -110,13 +111,17 @@ func (m *Plan) choose(in *Input) {
 		for _, r := range v.sidelinedCopies {
 			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a place only at its own node
 				used.in[r.Node] += in.parts(p.ID)
+				rereplicating.in[r.Node] += in.parts(p.ID)
 			}
 		}
 		if v.rests {
 			continue
 		}
-		for _, r := range v.coming {
+		for j, r := range v.coming {
 			used.take(p, r.Node)
+			if _, reason := m.causeOfComing(p, v, j); reason == ring.ReasonRepair {
+				rereplicating.take(p, r.Node)
+			}
 		}
 		m.state.UnderWay += len(v.coming)
 		if v.sheds != shedNothing && !m.doubtful && len(m.changes) < maxChanges && v.mayShed(in, p) {
@@ -139,9 +144,13 @@ func (m *Plan) choose(in *Input) {
 	}
 	m.sortByRelief(in, queues[rankDrain:])
 	for at, queue := range queues {
-		used.sortBySenders(queue)
+		counted := []*slots{used}
+		if rank(at) < rankDrain {
+			counted = []*slots{rereplicating, used}
+		}
+		counted[0].sortBySenders(queue)
 		for _, id := range queue {
-			m.begin(in, &t.Partitions[id], rank(at), used)
+			m.begin(in, &t.Partitions[id], rank(at), counted)
 		}
 	}
 }
@@ -158,8 +167,9 @@ func (s *slots) sortBySenders(queue []ring.PartitionID) {
 	slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(turns[a], turns[b]) })
 }
 
-// begin starts the joiners of one partition that are due, within the limits, and counts the others.
-func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
+// begin starts the joiners of one partition that are due, within the limits, and counts the others. A joiner takes a place in each
+// of counted, and needs a free one in the first.
+func (m *Plan) begin(in *Input, p *ring.Partition, at rank, counted []*slots) {
 	v := &m.seen[p.ID]
 	next, reason := *p, ""
 	var begun []*kringv1.PlannedMove
@@ -175,7 +185,7 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 			m.stale = max(m.stale, outdated)
 			m.state.Waiting++
 			continue
-		case i >= v.begin, m.doubtful && at >= rankDrain, reason == "" && len(m.changes) >= maxChanges, at != rankUrgent && !used.free(p, r.Node, at):
+		case i >= v.begin, m.doubtful && at >= rankDrain, reason == "" && len(m.changes) >= maxChanges, at != rankUrgent && !counted[0].free(p, r.Node, at):
 			m.state.Waiting++
 			continue
 		}
@@ -184,7 +194,9 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, used *slots) {
 			m.state.Waiting++
 			continue
 		}
-		used.take(p, r.Node)
+		for _, places := range counted {
+			places.take(p, r.Node)
+		}
 		m.state.Begun++
 		next, reason = joined, why(at, m.reasonOf(p, v, i), r)
 		if m.settings.Level >= ring.OperationsLevel {
@@ -212,6 +224,14 @@ func why(at rank, reason ring.Reason, r ring.Replica) string {
 // holds reports whether a pause prevents the move. Re-replications are exempt; the caller checks that.
 func (in *Input) holds(from, to ring.Replica, forBalance bool) bool {
 	return in.Rebalance.GetPaused() || forBalance && in.Rebalance.GetBalancePaused() || in.Held[from.Node] || in.Held[to.Node]
+}
+
+// causeOfComing returns why v.coming[i] joins p, and the copy that leaves afterwards; zero: none.
+func (m *Plan) causeOfComing(p *ring.Partition, v *verdict, i int) (from ring.Replica, _ ring.Reason) {
+	if v.alive+len(v.sidelinedCopies) < int(m.settings.Replicas) || i >= len(v.leaves) {
+		return ring.Replica{}, ring.ReasonRepair
+	}
+	return v.leaves[i], m.reasonFor(p, v.leaves[i], v.coming[i])
 }
 
 // from returns the copy that leaves after adds[i] has joined. It is zero if adds[i] replaces no copy.

@@ -6,47 +6,79 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// handoversEvery is the default time between two heartbeats of a node. The answer to each can request new handovers.
-const handoversEvery = 200 * time.Millisecond
+const (
+	// handoversEvery is the default time between two heartbeats of a node. The answer to each can request new handovers.
+	handoversEvery = 200 * time.Millisecond
+	// A node with one core sends or receives about coreRate bytes a second, if the values have 1 KiB. Beside clients, moves get
+	// partBesideClients of that.
+	coreRate, partBesideClients = 100 << 20, 0.4
+	// roundTakes is the least time for which a move keeps its place, apart from the waits for its two decisions.
+	roundTakes = 100 * time.Millisecond
+)
 
-// LeastDuration returns how long moves take at least, under the limits of in and the present client load. copyCost counts against
-// the rate for each copy. The slowest of three things sets the time:
+// LeastDuration estimates how long moves take, under the limits of in and the present client load. The name is released: the result is
+// no bound. copyCost counts against the rate for each copy. The slowest of four things sets the time:
 //
 //   - The rate of each primary, which starts slowly while there are clients.
+//   - The CPU time of each node that sends or receives.
 //   - The places for moves. A move keeps its place for two decisions.
-//   - The handovers of a draining node.
+//   - The handovers of the primaries whose copies leave.
+//
+// Each plan moves one copy of a partition, and adds the time until the next one is due.
 func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Duration {
-	m.mu.Lock()
-	clients := m.throttle.watching
-	m.mu.Unlock()
-	apart, share := gatherFor, 1.0
-	if clients {
-		apart, share = GatherForClients, throttleBegin
+	if len(moves) == 0 {
+		return 0
 	}
-	var bytes, sent, received, handovers busiest
-	var parts uint64
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	clients := m.throttle.watching
+	apart, share, speed := gatherFor, 1.0, float64(coreRate)
+	if clients {
+		apart, share, speed = GatherForClients, throttleBegin, speed*partBesideClients
+	}
+	var bytes, work, sent, received, handovers busiest
+	var copies, parts, all uint64
+	plans, ofPartition := 1, map[ring.PartitionID]int{}
 	for i := range moves {
 		mv := &moves[i]
 		primary := in.Table.Partitions[mv.Partition].Primary
-		if mv.From == primary && mv.Reason == ring.ReasonDrain {
+		if mv.From == primary {
 			handovers.add(primary.Node, 1)
 		}
 		if mv.To.IsZero() {
 			continue
 		}
-		own := uint64(in.parts(mv.Partition))
-		parts += own
-		bytes.add(primary.Node, mv.Bytes+copyCost)
+		ofPartition[mv.Partition]++
+		plans = max(plans, ofPartition[mv.Partition])
+		own, cost := uint64(in.parts(mv.Partition)), mv.Bytes+copyCost
+		copies, parts, all = copies+1, parts+own, all+cost
+		bytes.add(primary.Node, cost)
+		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
+			work.add(node, uint64(float64(cost)/m.coresOf(node, primary.Node)))
+		}
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
 	}
-	places := newSlots(in, clients)
+	places, rate := newSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
 	rounds := max(max(sent.most, received.most)/uint64(places.ofNode(rankLevel)), parts/uint64(places.all))
-	return max(
-		sendingTime(bytes.most, in.Rebalance.GetNodeBytesPerSecond(), share),
-		time.Duration(rounds)*2*apart,
+	// A node sends only while one of its moves has a place.
+	senders := min(uint64(places.all), uint64(len(received.of))*uint64(places.ofNode(rankLevel))) * copies / max(parts, 1)
+	return time.Duration(plans)*replanEvery + max(
+		sendingTime(max(bytes.most, all/max(senders, 1)), rate, share),
+		time.Duration(float64(work.most)/speed*float64(time.Second)),
+		time.Duration(rounds)*(2*apart+roundTakes),
 		time.Duration(handovers.most/maxHandoversOfNode)*handoversEvery,
 	)
+}
+
+// coresOf returns the CPU quota of the first of the nodes that has reported one, at most 1. The caller must hold mu.
+func (m *Moves) coresOf(nodes ...ring.NodeID) float64 {
+	for _, id := range nodes {
+		if n := m.nodes[id]; n != nil && n.times.delays.GetMillicores() > 0 {
+			return min(float64(n.times.delays.GetMillicores())/1000, 1)
+		}
+	}
+	return 1
 }
 
 // sendingTime returns how long bytes take if the share of the rate doubles at each step of the throttle.

@@ -21,15 +21,18 @@ func TestLeastDuration(t *testing.T) {
 	m := NewMoves()
 	least := func(rate uint64, perNode, all uint32) time.Duration {
 		limits := &kringv1.Rebalance{NodeBytesPerSecond: rate, TransfersPerNode: perNode, Transfers: all}
-		return m.LeastDuration(&Input{Table: table, Rebalance: limits}, moves, 256<<10)
+		return m.LeastDuration(&Input{Table: table, Rebalance: limits}, moves, 256<<10) - replanEvery
 	}
 	require.Equal(t, 50*time.Second, least(1<<20, 10, 100), "two nodes send 50 MiB each")
-	require.Equal(t, 10*2*gatherFor, least(1<<40, 10, 100), "n3 receives ten times ten copies")
-	require.Equal(t, 50*2*gatherFor, least(1<<40, 10, 2))
+	require.Equal(t, 10*(2*gatherFor+roundTakes), least(1<<40, 10, 100), "n3 receives ten times ten copies")
+	require.Equal(t, 50*(2*gatherFor+roundTakes), least(1<<40, 10, 2))
+	require.Equal(t, time.Second, least(1<<40, 200, 200), "n3 stores 100 MiB")
+	m.Heard(&kringv1.HeartbeatRequest{Id: "n3", Delays: &kringv1.Delays{Millicores: 500}}, movesBegun)
+	require.Equal(t, 2*time.Second, least(1<<40, 200, 200), "with half a core")
 
 	m.throttle.watching = true
 	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
-	require.Equal(t, 50*2*GatherForClients, least(1<<40, 200, 200), "n3 receives two copies at once")
+	require.Equal(t, 50*(2*GatherForClients+roundTakes), least(1<<40, 200, 200), "n3 receives two copies at once")
 
 	for i := range moves {
 		moves[i].From, moves[i].Reason = table.Partitions[0].Primary, ring.ReasonDrain

@@ -39,6 +39,7 @@ type Moves struct {
 	rereplications map[ring.NodeID][]uint32 // partitions with a joiner that lack copies, by sender and joiner; sorted
 	need           need                     // of the moves at the last look
 	limit          limit                    // of the moves when the throttle last looked
+	accounts       accounts                 // at the last look
 	pace           Pace
 }
 
@@ -46,10 +47,13 @@ type Moves struct {
 type movingNode struct {
 	boot     uint64
 	at       time.Time
+	backedUp time.Time // when it last worked for a backup or a check
 	load     *kringv1.Load
 	received meter
+	served   meter // the load of clients
 	times    moveTimes
 	incoming map[ring.PartitionID]*incomingMove
+	outgoing []*kringv1.MoveAccount
 }
 
 // incomingMove is a copy that a node receives.
@@ -68,7 +72,7 @@ func (m *Moves) Forget(now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	clear(m.nodes)
-	m.throttle, m.throttled, m.limit = throttle{share: 1}, time.Time{}, limit{}
+	m.throttle, m.throttled, m.limit, m.accounts = throttle{share: 1}, time.Time{}, limit{}, nil
 	m.moved, m.looked, m.version, m.recent, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
 	m.clients.forget(now)
 	m.pace.forget()
@@ -93,7 +97,12 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	}
 	n.at, n.load = now, req.GetLoad()
 	n.received.add(now, req.GetTransferBytesReceived())
+	n.served.add(now, req.GetClientLoad())
 	n.times.add(req, now)
+	n.outgoing = req.GetMoveAccounts()[:min(len(req.GetMoveAccounts()), MaxTransfersTold)]
+	if req.GetBackingUp() {
+		n.backedUp = now
+	}
 	told := req.GetTransfers()
 	if len(told) > 0 || req.GetBackingUp() {
 		m.moved = now
@@ -135,7 +144,8 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.looked, m.version, m.settings, m.rereplications = now, t.Version, settings, rereplications
-	m.need = m.highest(needs, now)
+	m.need, m.accounts = m.highest(needs, now), m.currentAccounts(now)
+	m.pace.setAccounts(m.accounts)
 	for id, n := range m.nodes {
 		if now.Sub(n.at) > nodeForgets && t.Member(id) == nil {
 			delete(m.nodes, id)
@@ -148,9 +158,17 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	m.throttled, m.recent, m.limit = now, m.clients.waited(time.Time{}, now, 0), m.findLimit(now)
 	m.throttle.look(throttleLook{
 		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
-		need: m.need, busy: m.limit.busy && m.limit.kind != limitLink,
+		need: m.need, load: m.load(now), busy: m.limit.busy && m.limit.kind != limitLink,
 		recent: m.recent, fresh: m.clients.waited(m.throttle.evidenceFrom(), now, m.throttle.threshold),
 	})
+}
+
+// load returns the work of all nodes for clients, in small requests a second. The caller must hold mu.
+func (m *Moves) load(now time.Time) (sum float64) {
+	for _, n := range m.nodes {
+		sum += n.served.perSecond(now)
+	}
+	return sum
 }
 
 // highest returns the highest need among the moves that nodes report. A joiner that is down or sidelined reports none. The
@@ -197,6 +215,10 @@ func rereplicationsOf(t *ring.Table, v View) (rereplications map[ring.NodeID][]u
 // timePermille is the most time that a node's snapshots get beside clients. The times of concurrent ones add up.
 const timePermille = 600
 
+// displacedBy divides the rate of a node's other moves while it works on re-replications. They nearly stop, but keep their progress.
+// Backups share that rate, and a continuous one must not fall behind just then. So a node that serves one is exempt.
+const displacedBy = 8
+
 // olderNodesApartMicros tells nodes that there are clients. Those of older releases start snapshots so far apart.
 const olderNodesApartMicros = 16_000
 
@@ -211,6 +233,9 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 	moves, repairs := m.throttle.share, m.throttle.share
 	if m.need > needMove {
 		moves /= 2
+		if n := m.nodes[id]; len(m.rereplications[id]) > 0 && (n == nil || m.looked.Sub(n.backedUp) > movingFor) {
+			moves /= displacedBy
+		}
 	}
 	if m.need == needWrites { // clients wait for this re-replication, so a slower one would only harm them
 		repairs = 1
@@ -238,7 +263,11 @@ func (m *Moves) Report(resp *kringv1.GetRebalanceResponse, now time.Time) {
 	resp.Transfers, resp.BytesPerSecond = m.list(now), m.bytesPerSecond(now)
 	resp.GuardShare, resp.GuardP99Micros = m.throttle.share, uint64(m.throttle.threshold.Microseconds())
 	if len(resp.Transfers) > 0 {
+		resp.Outrun = m.accounts.outrun(m.settings.GetNodeBytesPerSecond())
 		resp.LimitedBy = m.limitedBy()
+		if resp.Outrun != "" {
+			resp.LimitedBy = "the clients: " + resp.Outrun
+		}
 	}
 	resp.Clients = &kringv1.ClientLatency{
 		RequestsPerSecond: m.recent.perSecond, ErrorsPerSecond: m.recent.errors,
@@ -264,7 +293,10 @@ func (m *Moves) list(now time.Time) []*kringv1.Transfer {
 			shown := &kringv1.Transfer{
 				Partition: t.GetPartition(), From: t.GetFrom().GetNodeId(), To: string(id), BytesDone: t.GetBytesDone(),
 				BytesTotal: t.GetBytesTotal(), StartedUnixMillis: t.GetStartedUnixMillis(), Phase: phaseText(t.GetPhase()),
-				BytesPerSecond: uint64(moving.rate.perSecond(now)),
+				BytesPerSecond: uint64(moving.rate.perSecond(now)), Account: m.accounts.of(ring.PartitionID(t.GetPartition()), id),
+			}
+			if shown.Account != nil {
+				shown.BytesTotal = shown.BytesDone + lacks(shown.Account)
 			}
 			if rereplicating[t.GetPartition()] {
 				shown.Reason = reasonRereplication

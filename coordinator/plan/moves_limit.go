@@ -15,7 +15,8 @@ import (
 const (
 	limitingMicros = 300_000 // of a second; a shorter wait does not limit the moves
 	slowSyncMicros = 10_000  // from which the disk of a node with spare CPU time counts as the cause
-	busyPercent    = 70      // of its cores, from which a node is busy
+	// A node is busy if it uses busyPercent of its CPU quota, and requestsPercent of the quota are not for its moves.
+	busyPercent, requestsPercent = 70, 50
 )
 
 // moveTimes measures how the moves of one node spend their time. The meters count microseconds.
@@ -31,6 +32,11 @@ func (t *moveTimes) add(req *kringv1.HeartbeatRequest, now time.Time) {
 		t.own.add(now, told.GetWorkMicros()+told.GetYieldMicros())
 		t.receive.add(now, told.GetReceiveMicros())
 	}
+}
+
+// busy reports whether the node is short of CPU time because of its requests.
+func (t *moveTimes) busy() bool {
+	return t.delays.GetCpuPercent() >= max(busyPercent, requestsPercent+t.delays.GetMovesCpuPercent())
 }
 
 // limit is what the moves wait for.
@@ -59,7 +65,7 @@ func (m *Moves) findLimit(now time.Time) limit {
 	for _, id := range slices.Sorted(maps.Keys(m.nodes)) {
 		t := &m.nodes[id].times
 		rate, work, receive := t.rate.lately(now), t.own.lately(now), t.receive.lately(now)
-		allOwn, busy = allOwn+rate+work, busy || rate+work+receive > 0 && t.delays.GetCpuPercent() >= busyPercent
+		allOwn, busy = allOwn+rate+work, busy || rate+work+receive > 0 && t.busy()
 		if rate > longestOwn {
 			own, longestOwn = limit{kind: limitRate, node: id}, rate
 		}
@@ -85,6 +91,9 @@ func (m *Moves) findLimit(now time.Time) limit {
 // limitedBy returns what limits the moves now, for operators. The caller must hold mu.
 func (m *Moves) limitedBy() string {
 	g, node := &m.throttle, m.limit.node
+	if hurrying := m.accounts.hurrying(); hurrying != "" {
+		return fmt.Sprintf("the disk space of %s, for which its moves hurry", hurrying)
+	}
 	switch m.limit.kind {
 	case limitPlaces:
 		return "the number of moves at once"
@@ -102,7 +111,7 @@ func (m *Moves) limitedBy() string {
 		switch d := m.nodes[node].times.delays; {
 		case d.GetCpuPercent() < busyPercent && d.GetSyncMicros() > slowSyncMicros:
 			return fmt.Sprintf("the disk of %s", node)
-		case g.watching:
+		case g.watching && m.nodes[node].times.busy():
 			return fmt.Sprintf("%s, which is busy with requests", node)
 		}
 		return fmt.Sprintf("the processor of %s", node)

@@ -29,6 +29,8 @@ type Pace struct {
 	busy  time.Time        // when a copy was last moving or finished
 	steps []paceStep       // oldest first
 	joins map[uint64]Share // totals of open joins by operation, see Remaining.ofJoin
+
+	accounts accounts
 }
 
 // paceStep counts the copies that finished within paceApart.
@@ -42,7 +44,7 @@ type paceStep struct {
 func (p *Pace) forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.table, p.begun, p.busy, p.steps, p.joins = nil, time.Time{}, time.Time{}, nil, nil
+	p.table, p.begun, p.busy, p.steps, p.joins, p.accounts = nil, time.Time{}, time.Time{}, nil, nil, nil
 }
 
 // look compares t with the partition map of the previous call.

@@ -90,7 +90,7 @@ func (l *Remaining) add(s *Share, id ring.PartitionID, copies, moves int, moving
 	size := sizeOf(l.Bytes, id) * uint64(max(moves, 0))
 	if moving {
 		s.moving++
-		size -= min(size, l.Under[id].Bytes)
+		size = l.bytesLeft(id, sizeOf(l.Bytes, id), moves)
 		s.PerSecond += l.Under[id].PerSecond
 	}
 	s.Copies += uint32(copies)
@@ -198,16 +198,21 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 		s.PerSecond = l.rateOf(op, s)
 	}
 	p.CopiesLeft, p.CopiesMoving, p.BytesLeft, p.BytesPerSecond = s.Copies, s.moving, s.Bytes, s.PerSecond
-	if !hindered {
+	if !l.mustWait(op) {
 		p.EtaMillis = l.millisOf(op, s)
 	}
 	shown := proto.CloneOf(op)
 	if shown.GetMessage() == "" {
-		shown.Message = l.waits(op, s)
+		shown.Message = cmp.Or(l.waits(op, s), l.outrun(op))
 	}
 	shown.CopiesTotal, shown.BytesTotal = total.Copies, total.Bytes
 	p.Operation = shown
 	return p
+}
+
+// mustWait reports whether op waits for something else than its own moves, now or after them. It then has no remaining time.
+func (l *Remaining) mustWait(op *kringv1.Operation) bool {
+	return l.unplanned(op) != "" || l.pausedBy(op) != "" || l.Of(op).Copies > 0 && l.obstacle(op) != ""
 }
 
 // predates reports whether there is no plan yet, or only one from before op started. The id of an operation and the

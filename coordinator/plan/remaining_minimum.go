@@ -46,8 +46,8 @@ func (l *Remaining) Count(op *kringv1.Operation) {
 	op.Minimum = &kringv1.Amount{Copies: least.Copies, Bytes: least.Bytes}
 }
 
-// Minimum returns the minimum of op, which is done. Its time assumes that all nodes send at the present rate limit. Minimum
-// returns nil if op has no account.
+// Minimum returns the minimum of op, which is done. Its time assumes that all nodes send at the present rate limit. It is
+// 0 if op was faster, because the limit has changed or did not hold for its moves. Minimum returns nil if op has no account.
 func (l *Remaining) Minimum(op *kringv1.Operation) *kringv1.Amount {
 	if op.GetMoved() == nil {
 		return nil
@@ -66,5 +66,8 @@ func (l *Remaining) Minimum(op *kringv1.Operation) *kringv1.Amount {
 	}
 	senders := min(uint64(least.Copies), uint64(len(l.Table.Members)))
 	least.Millis = EtaMillis(least.Bytes+uint64(least.Copies)*l.CopyCost, senders*l.Control.Rebalance.GetNodeBytesPerSecond())
+	if int64(least.Millis) > l.Now.UnixMilli()-op.GetStartedUnixMillis() {
+		least.Millis = 0
+	}
 	return least
 }

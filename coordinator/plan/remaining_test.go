@@ -97,9 +97,10 @@ func TestProgressWithoutAPlan(t *testing.T) {
 func TestMinimumOfAWeight(t *testing.T) {
 	m := newMover(10)
 	m.table.Settings.Level, m.table.Members = ring.OperationsLevel, make([]ring.Member, 2)
+	took := int64(6000)
 	left := func() *Remaining {
 		return &Remaining{
-			Table: m.table, Bytes: func(ring.PartitionID) uint64 { return 100 }, CopyCost: 25,
+			Table: m.table, Bytes: func(ring.PartitionID) uint64 { return 100 }, CopyCost: 25, Now: time.UnixMilli(took),
 			Control: state.Control{Rebalance: &kringv1.Rebalance{NodeBytesPerSecond: 50}},
 		}
 	}
@@ -108,4 +109,6 @@ func TestMinimumOfAWeight(t *testing.T) {
 	m.move(4, 0)
 	least := left().Minimum(op)
 	require.Equal(t, []uint64{4, 400, 5000}, []uint64{uint64(least.GetCopies()), least.GetBytes(), least.GetMillis()})
+	took = 4000
+	require.Zero(t, left().Minimum(op).GetMillis(), "a time that the operation has beaten is no minimum")
 }

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/coordinator/state"
@@ -10,15 +11,17 @@ import (
 
 // MillisLeft returns the remaining time of all moves in milliseconds, or 0 if it is unknown.
 func (l *Remaining) MillisLeft() uint64 {
+	if slices.ContainsFunc(l.Control.Open, func(op *kringv1.Operation) bool { return op.GetState() != state.OpPaused && l.mustWait(op) }) {
+		return 0
+	}
 	var all Share
 	for i := range l.Moves {
 		if m := &l.Moves[i]; !m.To.IsZero() {
 			all.Copies++
-			all.Bytes += m.Bytes
+			all.Bytes += l.leftOf(m)
 		}
 	}
 	for _, t := range l.Under {
-		all.Bytes -= min(all.Bytes, t.Bytes)
 		all.PerSecond += t.PerSecond
 	}
 	all.PerSecond = max(all.PerSecond, l.received())
@@ -61,16 +64,50 @@ func (l *Remaining) millis(s Share, node ring.NodeID, from time.Time) uint64 {
 	default:
 		return 0
 	}
-	return max(uint64(seconds*1000), l.sendingMillis(node), 1)
+	millis := max(uint64(seconds*1000), l.sendingMillis(node), 1)
+	for i := range l.Moves {
+		m := &l.Moves[i]
+		if a := l.accountOf(m); a != nil && (node == "" || m.touches(node)) {
+			own, ends := account{MoveAccount: a}.millis()
+			if !ends {
+				return 0
+			}
+			millis = max(millis, own)
+		}
+	}
+	return millis
+}
+
+// accountOf returns the account of a move, or nil.
+func (l *Remaining) accountOf(m *Move) *kringv1.MoveAccount {
+	if !m.UnderWay {
+		return nil
+	}
+	return l.Pace.accountsNow().of(m.Partition, m.To.Node)
+}
+
+// leftOf returns the bytes that the joiner of a move still lacks.
+func (l *Remaining) leftOf(m *Move) uint64 {
+	if a := l.accountOf(m); a != nil {
+		return lacks(a)
+	}
+	return m.Bytes - min(m.Bytes, l.Under[m.Partition].Bytes)
 }
 
 // sendingMillis returns how long the busiest primary needs at its rate limit for the moves of the node, or for all moves
-// if node is empty.
+// if node is empty. The limit does not hold for a move that hurries, nor for the entries that a joiner gets because of new writes.
 func (l *Remaining) sendingMillis(node ring.NodeID) uint64 {
 	var bytes busiest
 	for i := range l.Moves {
-		if m := &l.Moves[i]; !m.To.IsZero() && (node == "" || m.touches(node)) {
-			bytes.add(l.Table.Partitions[m.Partition].Primary.Node, m.Bytes-min(m.Bytes, l.Under[m.Partition].Bytes)+l.CopyCost)
+		m := &l.Moves[i]
+		if m.To.IsZero() || node != "" && !m.touches(node) {
+			continue
+		}
+		switch a, sender := l.accountOf(m), l.Table.Partitions[m.Partition].Primary.Node; {
+		case !a.GetBegun():
+			bytes.add(sender, l.leftOf(m)+l.CopyCost)
+		case a.GetHurryBytesPerSecond() == 0:
+			bytes.add(sender, a.GetCopyBytes())
 		}
 	}
 	return EtaMillis(bytes.most, l.Control.Rebalance.GetNodeBytesPerSecond())

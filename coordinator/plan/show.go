@@ -30,11 +30,8 @@ func (m *Plan) List(in *Input) []Move {
 		}
 		p := &in.Table.Partitions[i]
 		for j, r := range v.coming {
-			mv := Move{Partition: p.ID, To: r, Bytes: sizeOf(in.Bytes, p.ID), UnderWay: true, Reason: ring.ReasonRepair}
-			if v.alive+len(v.sidelinedCopies) >= int(in.Table.Settings.Replicas) && j < len(v.leaves) {
-				mv.From = v.leaves[j]
-				mv.Reason = m.reasonFor(p, mv.From, r)
-			}
+			mv := Move{Partition: p.ID, To: r, Bytes: sizeOf(in.Bytes, p.ID), UnderWay: true}
+			mv.From, mv.Reason = m.causeOfComing(p, v, j)
 			all = append(all, placed{mv, 0})
 		}
 		for j := range v.adds {

@@ -30,6 +30,9 @@ const (
 	throttleBusyFloor = 0.4
 	throttleDanger    = 500 * time.Millisecond
 
+	// The usual p99 is at most forgetFactor times the present one, if that rests on so many requests.
+	forgetFactor, forgetRequests = 2, 50
+
 	// A missing copy is a risk, so re-replications have a higher threshold, by this factor, and a higher first share.
 	rereplicationTolerance, rereplicationBegin = 2, 1.0 / 4
 )
@@ -47,6 +50,7 @@ type throttle struct {
 	stepped    time.Time       // when the share was last judged
 	threshold  time.Duration   // latency limit at the last look; 0: off or unknown
 	calm       []time.Duration // the newest usual p99s, oldest first
+	calmLoad   float64         // the load of clients during the newest of them
 	calmSince  time.Time       // begin of the time that the next usual p99 covers
 }
 
@@ -65,10 +69,14 @@ type throttleLook struct {
 	settings *kringv1.Guard
 	moving   bool // moves are in progress
 	need     need
+	load     float64    // of all calls for clients, in small requests a second; not all of them have a latency
 	busy     bool       // a node that works for moves is short of CPU time, and no link limits them
 	recent   clientWait // in the last throttlePatience
 	fresh    clientWait // requests answered since throttle.evidenceFrom
 }
+
+// clients returns the load of clients. Nodes of older releases report none, so the number of latencies counts too.
+func (l *throttleLook) clients() float64 { return max(l.load, l.recent.perSecond) }
 
 // evidenceFrom returns the time since which the reports of latency reflect the current share.
 func (g *throttle) evidenceFrom() time.Time { return g.stepped.Add(throttleSettle) }
@@ -80,7 +88,7 @@ func (g *throttle) look(l throttleLook) {
 	if g.throttling {
 		least /= 2 // avoids switching on and off repeatedly
 	}
-	g.watching = !l.settings.GetOff() && l.recent.perSecond >= least
+	g.watching = !l.settings.GetOff() && l.clients() >= least
 	if !g.watching || !g.throttling || !l.moving {
 		g.throttling, g.stepped, g.threshold, g.share, g.creeping = g.watching && l.moving, l.now, 0, throttleBegin, false
 		if !g.watching {
@@ -92,7 +100,7 @@ func (g *throttle) look(l throttleLook) {
 		g.share = max(g.share, rereplicationBegin)
 	}
 	g.threshold = g.allowed(l)
-	if g.threshold == 0 || l.now.Sub(g.stepped) < throttleEvery || l.fresh.requests == 0 {
+	if g.threshold == 0 || l.now.Sub(g.stepped) < throttleEvery || l.fresh.requests == 0 && l.recent.requests > 0 {
 		return
 	}
 	g.stepped = l.now
@@ -115,9 +123,10 @@ func (g *throttle) look(l throttleLook) {
 // Latency that stays high at the lowest share comes from the clients' own load, and only the moves can end it. So it replaces all
 // earlier figures, and the share starts again.
 func (g *throttle) learn(l throttleLook) {
+	g.forget(l)
 	lowest := g.throttling && g.share == throttleFloor
 	innocent := !l.moving || lowest || g.throttling && len(g.calm) == 0
-	if !innocent || l.recent.perSecond < throttleRequests/2 || g.calmSince.IsZero() {
+	if !innocent || l.clients() < throttleRequests/2 || g.calmSince.IsZero() {
 		g.calmSince = l.now
 	}
 	if l.now.Sub(g.calmSince) < throttlePatience {
@@ -126,8 +135,22 @@ func (g *throttle) learn(l throttleLook) {
 	if lowest && l.settings.GetP99Micros() == 0 {
 		g.calm, g.creeping = nil, false
 	}
-	g.calm, g.calmSince = append(g.calm, l.recent.p99), l.now
+	g.calm, g.calmSince, g.calmLoad = append(g.calm, l.recent.p99), l.now, l.clients()
 	g.calm = g.calm[max(len(g.calm)-throttleCalms, 0):]
+}
+
+// forget drops usual p99s that are far too high, such as those of a bulk load before a join. Moves can only raise latency, so a low one is
+// evidence even while they run. If the load has fallen too, the share starts again, and the throttle learns at the first share.
+func (g *throttle) forget(l throttleLook) {
+	if l.recent.requests < forgetRequests || g.usual() <= max(forgetFactor*l.recent.p99, throttleLeast/throttleTolerance) {
+		return
+	}
+	if l.clients() < g.calmLoad/forgetFactor && l.settings.GetP99Micros() == 0 {
+		g.calm, g.calmSince, g.throttling = nil, l.now, false
+	}
+	for i := range g.calm {
+		g.calm[i] = min(g.calm[i], forgetFactor*l.recent.p99)
+	}
 }
 
 // usual returns the p99 without moves; 0: unknown yet. It is the median of the recorded ones, because a

@@ -261,3 +261,35 @@ func TestRereplicationsBeginFaster(t *testing.T) {
 		require.InEpsilon(t, share, g.share, 1e-9)
 	}
 }
+
+func TestThrottleForgetsABulkLoad(t *testing.T) {
+	for _, pause := range []time.Duration{0, 3 * time.Second, 15 * time.Second} {
+		usual := 1000.0
+		p := newPlant(5000, func(moved float64) float64 { return usual * (1 + 10*moved) })
+		p.run(time.Minute)
+		usual, p.requests = 10, 200
+		p.run(pause)
+		p.moving = true
+		p.run(15 * time.Second)
+		require.Positive(t, p.throttle.threshold, pause)
+		require.Less(t, p.throttle.threshold, 80*time.Millisecond, pause)
+	}
+}
+
+// Some calls have no latency, such as watches, or batches at a gateway of an older release. Moves pause for them, and still reach their rate.
+func TestThrottleSeesLoadWithoutLatency(t *testing.T) {
+	table, source, _ := movesTable(t)
+	for perBeat, pauses := range map[uint64]bool{1: false, 10: true} {
+		m, now := NewMoves(), movesBegun
+		m.Forget(now)
+		for i := range uint64(100) {
+			now = now.Add(200 * time.Millisecond)
+			beat := movesBeat("n4", 0, 0, &kringv1.TransferProgress{Partition: 1})
+			beat.ClientLoad = i * perBeat
+			m.Heard(beat, now)
+			m.Look(table, viewOf(table, Healthy), movesSettings(), now)
+		}
+		require.Equal(t, pauses, m.Limits(source).GetTimePermille() > 0)
+		require.Equal(t, movesSettings().GetNodeBytesPerSecond(), m.Limits(source).GetBytesPerSecond())
+	}
+}

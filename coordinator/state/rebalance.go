@@ -82,6 +82,7 @@ type Control struct {
 	version   uint64               // changes whenever another field changes
 	Open      []*kringv1.Operation // open operations, sorted by ID
 	Rebalance *kringv1.Rebalance   // with defaults for zero fields
+	Chosen    *kringv1.Rebalance   // without them
 	Weights   *kringv1.Weights     // which the leader has decided; not covered by version
 }
 
@@ -105,7 +106,7 @@ func (c *Control) Paused() (nodes map[ring.NodeID]bool, all bool) {
 // Control returns the settings and open operations of the operators.
 func (s *State) Control() Control {
 	return Control{
-		version: s.Operations.Version, Rebalance: WithDefaults(s.rebalance), Weights: s.Weights,
+		version: s.Operations.Version, Rebalance: WithDefaults(s.rebalance), Chosen: s.rebalance, Weights: s.Weights,
 		Open: s.Operations.open(func(*kringv1.Operation) bool { return true }),
 	}
 }

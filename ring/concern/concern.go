@@ -63,6 +63,9 @@ const (
 // BalancePaused is a warning: an operator has stopped the automatic balance.
 const BalancePaused Kind = "balance_paused"
 
+// MovesOutrun is a warning: clients write to moving partitions faster than the rate limit of moves can follow.
+const MovesOutrun Kind = "moves_outrun"
+
 // Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.
 const Overload Kind = "overload"
 
@@ -79,7 +82,7 @@ var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
 		StandbyBehind}
 	warnings = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
-		HotPartition, LargePartition, FewPartitions, BalancePaused, ReadOnly}
+		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly}
 )
 
 // Kinds returns all kinds of this release.

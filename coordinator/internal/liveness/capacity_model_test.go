@@ -58,6 +58,7 @@ type capacity struct {
 type busyNode struct {
 	queue, latency        float64 // seconds
 	serving, moving, used float64 // parts of its time in the last look
+	moved                 float64 // the part of used that was moving
 	times                 kringv1.MoveTimes
 	limits                *kringv1.TransferLimits
 }
@@ -144,11 +145,19 @@ func (c *capacity) startTransfers() (running []*transfer) {
 		}
 	}
 	c.transfers = next
-	taken := map[ring.NodeID]uint32{}
+	all, rereplications := map[ring.NodeID]uint32{}, map[ring.NodeID]uint32{}
 	for _, x := range c.sorted() {
-		if to := x.replica.Node; x.left > 0 && (x.running || taken[to] < max(c.node(to).limits.GetTransfers(), 1)) {
+		to, taken := x.replica.Node, all
+		rereplicates := slices.Contains(c.node(to).limits.GetRepairs(), uint32(x.partition))
+		if rereplicates { // it waits only for its own kind
+			taken = rereplications
+		}
+		if x.left > 0 && (x.running || taken[to] < max(c.node(to).limits.GetTransfers(), 1)) {
 			x.running, running = true, append(running, x)
-			taken[to]++
+			all[to]++
+			if rereplicates {
+				rereplications[to]++
+			}
 		}
 	}
 	return running
@@ -245,7 +254,7 @@ func (c *capacity) serve(linkQueues map[ring.NodeID]float64) {
 			c.phase.failed += (n.queue - clientsTimeout) / max(busy[m.Node], 1) * requests[m.Node]
 			n.queue = clientsTimeout
 		}
-		n.latency, n.moving, n.used = baseLatency/max(1-used, 0.05)+n.queue+linkQueues[m.Node], 0, used
+		n.latency, n.moving, n.moved, n.used = baseLatency/max(1-used, 0.05)+n.queue+linkQueues[m.Node], 0, n.moving, used
 	}
 	c.decisions = 0
 }
@@ -276,7 +285,7 @@ func (c *capacity) report() {
 		n := c.node(m.Node)
 		beat := &kringv1.HeartbeatRequest{
 			Id: string(m.Node), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE, Transfers: incoming[m.Node], MoveTimes: &n.times,
-			Delays: &kringv1.Delays{CpuPercent: uint32(100 * min(n.used, 1))},
+			Delays: &kringv1.Delays{CpuPercent: uint32(100 * min(n.used, 1)), MovesCpuPercent: uint32(100 * n.moved / max(n.used, 1)), Millicores: 150},
 		}
 		if c.hide != nil {
 			c.hide(beat)

@@ -85,12 +85,12 @@ var narrow = growth{from: 5, to: 6, partitions: 64, load: 0.3, link: 3 << 20}
 
 func TestBusyClusterChanges(t *testing.T) {
 	for g, most := range map[growth]time.Duration{
-		{from: 3, to: 6, partitions: 64, load: 0.5}:                20 * time.Second,
+		{from: 3, to: 6, partitions: 64, load: 0.5}:                25 * time.Second,
 		{from: 3, to: 6, partitions: 64, load: 0.85}:               25 * time.Second,
 		{from: 3, to: 6, partitions: 64, load: 0.98}:               35 * time.Second,
 		{from: 3, to: 6, partitions: 512, load: 0.8}:               35 * time.Second,
 		{from: 3, to: 4, partitions: 64, load: 0.8}:                20 * time.Second,
-		{from: 6, to: 3, partitions: 64, load: 0.7}:                45 * time.Second,
+		{from: 6, to: 3, partitions: 64, load: 0.7}:                60 * time.Second,
 		{from: 6, to: 5, partitions: 64, load: 0.7, dies: true}:    25 * time.Second,
 		{from: 5, to: 6, partitions: 64, load: 0.8, link: 3 << 20}: 75 * time.Second,
 		narrow: 75 * time.Second,

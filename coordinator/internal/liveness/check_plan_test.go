@@ -3,6 +3,7 @@ package liveness
 import (
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/kringdb/kring/coordinator/plan"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -26,7 +27,7 @@ func (w *world) checkChanges(changes []*kringv1.ChangePartitionCommand) {
 			w.left[moveKey{p.ID, r}] = true
 		}
 		w.checkCopies(p, &next, c.GetReason())
-		w.checkJoiners(all, &next, limits)
+		w.checkJoiners(all, &next, limits, strings.HasPrefix(c.GetReason(), "a copy is missing"))
 		*p = next
 	}
 }
@@ -54,7 +55,7 @@ func (w *world) supply(p, next *ring.Partition) (counted, writable, coming int) 
 }
 
 // checkJoiners verifies the new joiners of next. all has the partitions before that change.
-func (w *world) checkJoiners(all []ring.Partition, next *ring.Partition, limits *kringv1.Rebalance) {
+func (w *world) checkJoiners(all []ring.Partition, next *ring.Partition, limits *kringv1.Rebalance, rereplicates bool) {
 	p, replicas := &all[next.ID], int(w.table().Settings.Replicas)
 	counted, writable, coming := w.supply(p, next)
 	urgent := writable < w.minInSync
@@ -74,18 +75,18 @@ func (w *world) checkJoiners(all []ring.Partition, next *ring.Partition, limits 
 			// The replacement of a sidelined copy need not wait for another move.
 			w.bad("%s joins %s, which has enough joiners", r.Node, describe(p))
 		case !urgent && w.capacity == nil: // with capacity, sizes are measured, so small copies share a place
-			w.checkLimits(all, p.Primary.Node, r.Node, limits)
+			w.checkLimits(all, p.Primary.Node, r.Node, limits, rereplicates)
 		}
 		writable, coming = writable+1, coming+1
 	}
 }
 
-// checkLimits verifies that the operator's limits allow one more move.
-func (w *world) checkLimits(all []ring.Partition, from, to ring.NodeID, limits *kringv1.Rebalance) {
+// checkLimits verifies that the operator's limits allow one more move. Only re-replications count against a re-replication.
+func (w *world) checkLimits(all []ring.Partition, from, to ring.NodeID, limits *kringv1.Rebalance, rereplicates bool) {
 	in, out, sum := map[ring.NodeID]uint32{to: 1}, uint32(1), uint32(0)
 	for i := range all {
 		for _, r := range all[i].Joining {
-			if !w.receives(r) || len(w.living(all[i].InSync)) == 0 {
+			if !w.receives(r) || len(w.living(all[i].InSync)) == 0 || rereplicates && w.isComplete(&all[i]) {
 				continue
 			}
 			in[r.Node]++
@@ -101,6 +102,12 @@ func (w *world) checkLimits(all []ring.Partition, from, to ring.NodeID, limits *
 	if in[to] > per || out > per || sum > limits.GetTransfers() {
 		w.bad("limits %v: %s receives %d, %s sends %d, in all %d", limits, to, in[to], from, out, sum)
 	}
+}
+
+// isComplete reports whether p has all its copies on live nodes, without the joiners that receive one.
+func (w *world) isComplete(p *ring.Partition) bool {
+	sidelined := plan.Filter(p.Joining, func(r ring.Replica) bool { return w.live(r) != nil && !w.receives(r) })
+	return len(w.living(p.InSync))+len(sidelined) >= int(w.table().Settings.Replicas)
 }
 
 func (w *world) primaries() map[ring.NodeID]int {

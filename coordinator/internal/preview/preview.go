@@ -26,7 +26,7 @@ type Cluster struct {
 	UnixMillis int64
 	Input      plan.Input                       // without Table and Preferred
 	Load       func(*ring.Member) *kringv1.Load // the newest report of a node; nil: there is none
-	// Duration returns how long moves take at least.
+	// Duration estimates how long moves take.
 	Duration func(plan.Input, []plan.Move) time.Duration
 }
 
@@ -40,6 +40,7 @@ type trial struct {
 
 // Try returns the answer to a dry run.
 func (c *Cluster) Try(request *kringv1.Operation) (*kringv1.StartOperationResponse, error) {
+	before := c.State.Clone()
 	t, err := c.apply(request)
 	if err != nil {
 		return nil, err
@@ -62,15 +63,13 @@ func (c *Cluster) Try(request *kringv1.Operation) (*kringv1.StartOperationRespon
 	if warning != "" {
 		verdict.Warnings = append(verdict.Warnings, warning)
 	}
-	for i := range whole.Moves {
-		m := &whole.Moves[i]
-		if len(out.GetMoves()) < maxMoves {
-			out.Moves = append(out.Moves, m.Planned())
-		}
-		if !m.To.IsZero() {
-			out.Copies++
-			out.Bytes += m.Bytes
-		}
+	for i := range whole.Moves[:min(len(whole.Moves), maxMoves)] {
+		out.Moves = append(out.Moves, whole.Moves[i].Planned())
+	}
+	copies, bytes := arrivals(whole.Moves)
+	out.Copies, out.Bytes = uint32(copies), bytes
+	if note := c.alternative(before, t.op, copies); note != "" {
+		out.Notes = append(out.Notes, note)
 	}
 	out.DurationMillis = uint64(c.Duration(*in, whole.Moves).Milliseconds())
 	op := proto.CloneOf(t.op)

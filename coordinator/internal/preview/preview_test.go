@@ -237,3 +237,20 @@ func TestChangesThatLoseTheGainOfGroups(t *testing.T) {
 		require.Equal(t, c.loses, strings.Contains(warnings, "the groups lose their gain"), "%s: %s", name, warnings)
 	}
 }
+
+func TestAChoiceThatDissolvesGroupsHasANote(t *testing.T) {
+	w := newWorld(t, []string{"x", "y", "z", "x", "y", "z", "x", "y", "z"})
+	w.Must(state.RaiseLevelTo(ring.NewestLevel))
+	notes := func(nodes ...string) string { return strings.Join(w.try(drain(nodes...)).GetNotes(), "\n") }
+	require.NotContains(t, notes("n1", "n5", "n9"), "group")
+
+	w.Start(&kringv1.Operation{Kind: state.OpGroups, GroupSize: 3})
+	for i := range w.State.Table.Members {
+		w.State.Table.Members[i].Group = uint32(i/3 + 1)
+	}
+	whole, err := plan.ToEnd(w.cluster().input())
+	require.NoError(t, err)
+	w.State.Table = whole.End.Table
+	require.Contains(t, notes("n1", "n5", "n9"), "with n1 n2 n3 instead, only")
+	require.NotContains(t, notes("n1", "n2", "n3"), "dissolves")
+}
