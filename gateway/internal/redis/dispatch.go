@@ -165,6 +165,9 @@ func (c *conn) runLocal(call *call) {
 		c.noteAnswer(answer, time.Since(began))
 		c.stats.end(call.verb, answer, time.Since(began))
 		c.observeLocal(call, answer)
+		if call.traits&listing != 0 {
+			c.Observe(time.Since(began), false)
+		}
 		c.enqueueAnswer(answer)
 	}
 }

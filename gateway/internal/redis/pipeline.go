@@ -171,7 +171,7 @@ func (t *task) fail(err error) {
 func (c *conn) finish(t *task, took time.Duration) {
 	c.noteAnswer(t.answer, took)
 	c.stats.end(t.verb, t.answer, took)
-	if len(t.uses) == 0 {
+	if len(t.uses) == 0 && !t.needsCluster() {
 		took = core.NoLatency
 	}
 	t.countReceivers()

@@ -219,7 +219,7 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 
 // runInTurn waits for the turn of a line, and runs it.
 func (b *batch) runInTurn(ctx context.Context, number uint64, op *lineOp) (answer batchAnswer) {
-	defer b.observe(op, &answer)
+	defer b.observe(op, &answer, time.Now())
 	r := admission.Request{Caller: b.turns, Cost: admission.Cost(1, len(op.value))}
 	ticket, err := b.server.core.Admission.Enter(ctx, op.kind != client.OpGet, r)
 	if err != nil {

@@ -46,17 +46,19 @@ func TestHeartbeatsTellLatencies(t *testing.T) {
 	h.do(http.MethodPut, keyPrefix+"k", []byte("w"))
 	h.do(http.MethodGet, keyPrefix+"none", nil) // 404 is an answer about a value
 	h.do(http.MethodDelete, keyPrefix+"k", nil)
+	h.do(http.MethodGet, "/v1/kv?prefix=k", nil)
+	h.do(http.MethodPost, "/v1/batch", []byte(`{"key":"a","value":"1"}`+"\n"+`{"op":"get","key":"a"}`+"\nno line\n"))
 	for _, other := range []string{"/v1/cluster", "/livez", "/none", keyPrefix, keyPrefix + "k?unknown=1"} {
 		h.do(http.MethodGet, other, nil)
 	}
 	require.Zero(t, total(<-told), "the first was made before any request")
 	for range 3 {
-		require.EqualValues(t, 5, total(<-told))
+		require.EqualValues(t, 8, total(<-told))
 	}
 	answered.Store(true)
 	again := 0
 	for counts := <-told; total(counts) > 0; counts = <-told {
-		require.EqualValues(t, 5, total(counts))
+		require.EqualValues(t, 8, total(counts))
 		again++
 	}
 	require.LessOrEqual(t, again, 2, "one that was already on its way, and the first that is answered")

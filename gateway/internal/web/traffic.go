@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/admin"
@@ -65,8 +66,11 @@ func useOf(kind client.OpKind, key []byte) traffic.Use {
 	return u
 }
 
-// observe counts an answered line, and audits it.
-func (b *batch) observe(op *lineOp, answer *batchAnswer) {
+// observe counts an answered line with its latency, and audits it.
+func (b *batch) observe(op *lineOp, answer *batchAnswer, began time.Time) {
+	if op.allowed {
+		b.server.core.Observe(time.Since(began), answer.outage)
+	}
 	b.server.core.Traffic.Observe(op.kind != client.OpGet, len(op.key)+len(op.value)+len(answer.text), func() traffic.Request {
 		r := b.exchange.Request
 		out := b.server.sentBy(exchange.TokenOf(r), b.server.proxies.senderOf(r))

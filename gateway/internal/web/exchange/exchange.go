@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
@@ -88,7 +89,7 @@ func (x *Exchange) WriteHeader(status int) {
 	x.text = appendMillis(x.text, now.Sub(x.Started))
 	x.field("Server-Timing")
 	took := core.NoLatency
-	if x.Node > 0 {
+	if x.Node > 0 || status < http.StatusBadRequest && readsRange(x.Request.URL.Path) {
 		took = now.Sub(x.Waits)
 	}
 	x.pool.core.Observe(took, status >= http.StatusInternalServerError)
@@ -96,6 +97,9 @@ func (x *Exchange) WriteHeader(status int) {
 	x.setFields(x.Header())
 	x.ResponseWriter.WriteHeader(status)
 }
+
+// readsRange reports whether a path lists, counts or deletes many keys. Its latency is the time until the answer begins.
+func readsRange(path string) bool { return path == api.KeysPath || path == api.ElementsPath }
 
 // Write counts the bytes that it sends. If no header was sent, it first sends one with status 200, as net/http does.
 func (x *Exchange) Write(p []byte) (int, error) {
