@@ -218,6 +218,7 @@ type Guard struct {
 // Rebalance is the answer of RebalancePath: what moves now.
 type Rebalance struct {
 	Settings       Limits     `json:"settings"`
+	Chosen         *Limits    `json:"chosen,omitempty"` // the settings without defaults; absent: a member is of an older release
 	MovesLeft      int        `json:"moves_left"`
 	BytesLeft      uint64     `json:"bytes_left"`
 	BytesPerSecond uint64     `json:"bytes_per_second"`
@@ -228,6 +229,14 @@ type Rebalance struct {
 	Clients        Clients    `json:"clients"`
 	Transfers      []Transfer `json:"transfers"`
 	Nodes          []Balance  `json:"nodes"`
+}
+
+// Editable returns the limits to change and send back. Limits that follow their defaults are zero in it, so they keep following them.
+func (r *Rebalance) Editable() Limits {
+	if r.Chosen != nil {
+		return *r.Chosen
+	}
+	return r.Settings
 }
 
 // Clients is the load and latency of all clients. Nodes measure those of Go clients.
@@ -249,4 +258,15 @@ type Transfer struct {
 	BytesTotal     uint64     `json:"bytes_total,omitempty"`
 	BytesPerSecond uint64     `json:"bytes_per_second"`
 	Started        *time.Time `json:"started,omitempty"`
+	Account        *Account   `json:"account,omitempty"` // absent: the sender has not reported one
+}
+
+// Account is what the sender of a copy knows of its move. Sizes are estimates, and rates cover the last seconds.
+type Account struct {
+	BytesLeft uint64 `json:"bytes_left"` // that the joiner lacks
+	// ShrinksPerSecond is by how many bytes a second BytesLeft falls. It is negative while clients write more than the joiner gets.
+	ShrinksPerSecond int64  `json:"shrinks_per_second"`
+	KeptBytes        uint64 `json:"kept_bytes"`          // that the move keeps on the sender's disk
+	Hurries          bool   `json:"hurries,omitempty"`   // it may exceed the limits, because it keeps much
+	Abandoned        uint32 `json:"abandoned,omitempty"` // how often it had to start again, because it kept too much
 }

@@ -255,8 +255,9 @@ func (w *Watcher) SetPaused(ctx context.Context, paused bool) error {
 	_, client, _ := w.gateways.current()
 	now, err := client.Rebalance(one)
 	if err == nil {
-		now.Settings.Paused = paused
-		_, err = client.SetLimits(one, now.Settings)
+		limits := now.Editable()
+		limits.Paused = paused
+		_, err = client.SetLimits(one, limits)
 	}
 	if err != nil {
 		return errors.New(failureText(err, w.config.Timeout))

@@ -152,8 +152,11 @@ func Rebalance(r *kringv1.GetRebalanceResponse) api.Rebalance {
 		v.Transfers[i] = api.Transfer{
 			Partition: t.GetPartition(), From: t.GetFrom(), To: t.GetTo(), Reason: t.GetReason(), Phase: t.GetPhase(),
 			BytesDone: t.GetBytesDone(), BytesTotal: t.GetBytesTotal(), BytesPerSecond: t.GetBytesPerSecond(),
-			Started: moment(t.GetStartedUnixMillis()),
+			Started: moment(t.GetStartedUnixMillis()), Account: account(t.GetAccount()),
 		}
+	}
+	if r.GetChosen() != nil {
+		v.Chosen = new(Limits(r.GetChosen()))
 	}
 	return v
 }

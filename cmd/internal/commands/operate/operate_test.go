@@ -174,7 +174,7 @@ func TestDryRun(t *testing.T) {
 	code, out, errs := kring("drain", "n3", "--dry-run", "--addr", addr)
 	require.Equal(t, exit.OK, code, errs)
 	require.Equal(t, []string{"POST /v1/operations?dry_run=true"}, f.asked, "nothing is started")
-	require.Equal(t, `drain n3: 10 copies to move, about 10.0 MiB, at least 1m30s at the present limits
+	require.Equal(t, `drain n3: 10 copies to move, about 10.0 MiB, roughly 1m30s at the present limits and load
   n3 gives its copies away
   moves by reason: drain 2, balance 1
 

@@ -52,7 +52,7 @@ func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
 		text = operationText(&r) + ": no copies can move"
 	}
 	if p.DurationMillis > 0 {
-		text += fmt.Sprintf(", at least %s at the present limits", durationText(time.Duration(p.DurationMillis)*time.Millisecond))
+		text += fmt.Sprintf(", roughly %s at the present limits and load", durationText(time.Duration(p.DurationMillis)*time.Millisecond))
 	}
 	text = output.Escape(text) + "\n"
 	for _, note := range p.Notes {

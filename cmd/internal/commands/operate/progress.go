@@ -58,6 +58,9 @@ func amountText(a *api.Work) string {
 }
 
 func minimumText(a *api.Work) string {
+	if a.DurationMillis == 0 {
+		return amountText(a)
+	}
 	return amountText(a) + " in " + durationText(time.Duration(a.DurationMillis)*time.Millisecond)
 }
 

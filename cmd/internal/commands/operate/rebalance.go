@@ -94,11 +94,15 @@ func changingLimits(cmd *cobra.Command, change func(l *api.Limits) error) *cobra
 		if err != nil {
 			return nil, err
 		}
-		if err := change(&now.Settings); err != nil {
+		limits := now.Editable()
+		if err := change(&limits); err != nil {
 			return nil, err
 		}
-		set, err := c.SetLimits(ctx, now.Settings)
-		if err == nil && now.Settings.BalancePaused && !set.BalancePaused {
+		if rate, floor := limits.NodeBytesPerSecond, limits.RepairFloorBytesPerSecond; rate != 0 && floor > rate {
+			return nil, exit.Usagef("--repair-floor is %s/s, above the --node-rate of %s/s: give a lower one, or 0 for the default", output.Size(floor), output.Size(rate))
+		}
+		set, err := c.SetLimits(ctx, limits)
+		if err == nil && limits.BalancePaused && !set.BalancePaused {
 			return nil, errors.New("the balance is not paused, because the coordinators run an older release: upgrade them, and run 'kring level raise'")
 		}
 		return set, err
@@ -110,7 +114,9 @@ command prints the limits.
 
 Rates are in bytes a second: 20M is 20 MiB. The throttle (--guard) slows moves down while the clients' p99 latency is
 above --guard-p99. 0 means 3 times the p99 before the moves began, at least 20 ms. Re-replication of partitions with too
-few copies slows down only above twice that limit, and never below --repair-floor.`
+few copies slows down only above twice that limit, and never below --repair-floor.
+
+A move exceeds --node-rate if it could not otherwise gain on the writes to its partition, or would fill its sender's disk.`
 
 func newLimits() *cobra.Command {
 	var (
@@ -126,7 +132,7 @@ func newLimits() *cobra.Command {
 	f := cmd.Flags()
 	f.Uint32Var(&perNode, "transfers-per-node", 0, "copies that a node receives, and sends, at once; 0: the default")
 	f.Uint32Var(&all, "transfers", 0, "moves in the cluster at once; 0: the default")
-	f.StringVar(&rate, "node-rate", "", "bytes a second that a node sends, such as 20M; 0: the default")
+	f.StringVar(&rate, "node-rate", "", "bytes a second that a node sends of existing copies, such as 20M; 0: the default")
 	f.StringVar(&floor, "repair-floor", "", "bytes a second for re-replication that the throttle leaves to a node; 0: the default")
 	f.StringVar(&guard, "guard", "", "on or off")
 	f.DurationVar(&p99, "guard-p99", 0, "client p99 above which moves slow down; 0: calculated")
@@ -231,8 +237,9 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 				done = fmt.Sprintf("%s of %s", done, output.Size(t.BytesTotal))
 			}
 			rows[i] = []string{strconv.Itoa(int(t.Partition)), t.From, t.To, t.Reason, t.Phase, done, output.Size(t.BytesPerSecond) + "/s"}
+			rows[i] = append(rows[i], accountText(t.Account)...)
 		}
-		if err := output.Rows(w, []string{"PARTITION", "FROM", "TO", "REASON", "PHASE", "DONE", "RATE"}, rows); err != nil {
+		if err := output.Rows(w, []string{"PARTITION", "FROM", "TO", "REASON", "PHASE", "DONE", "RATE", "LACKS", "KEEPS"}, rows); err != nil {
 			return err
 		}
 		if _, err := fmt.Fprintln(w); err != nil {
@@ -240,6 +247,27 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 		}
 	}
 	return printBalance(w, r.Nodes)
+}
+
+// accountText returns what the joiner of a move lacks, and what the move keeps on the sender's disk.
+func accountText(a *api.Account) []string {
+	if a == nil {
+		return []string{"-", "-"}
+	}
+	lacks, keeps := output.Size(a.BytesLeft), output.Size(a.KeptBytes)
+	switch {
+	case a.ShrinksPerSecond > 0:
+		lacks += ", shrinks"
+	case a.ShrinksPerSecond < 0:
+		lacks += ", grows"
+	}
+	if a.Hurries {
+		keeps += ", hurries"
+	}
+	if a.Abandoned > 0 {
+		keeps += fmt.Sprintf(", attempt %d", a.Abandoned+1)
+	}
+	return []string{lacks, keeps}
 }
 
 func microsText(micros uint64) string {

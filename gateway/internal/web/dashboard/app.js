@@ -88,7 +88,7 @@ async function confirm() {
 const attempt = request => request.then(() => set({ error: '' }), e => set({ error: e.message }))
 const add = () => (state.cluster?.dev ? attempt(addNode()) : openForm({ name: freeName(), address: '' }))
 const change = ({ ids }, verb) => attempt(Promise.all(ids.map(id => call('POST', `v1/operations/${id}/${verb}`))))
-const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...state.rebalance?.settings, paused }))
+const pauseAll = paused => attempt(call('PUT', 'v1/cluster/rebalance', { ...(state.rebalance?.chosen ?? state.rebalance?.settings), paused }))
 
 // --- What is drawn
 

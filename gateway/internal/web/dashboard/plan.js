@@ -36,7 +36,7 @@ export function planForm(form, { change, close, confirm }) {
     form.kind === 'set_weight' && h('p', { class: 'fields' }, h('label', {}, 'Weight ',
       h('input', { type: 'number', min: 1, max: 10000, value: String(form.weight), oninput: e => change({ weight: e.target.value }) }))),
     form.error ? h('p', { class: 'error', role: 'alert' }, form.error) : !plan ? h('p', { class: 'muted' }, 'Calculating what moves') : [
-      h('p', { class: 'lead' }, plan.copies ? [h('b', {}, count(plan.copies, 'copy', 'copies')), ` will move, about ${bytes(plan.bytes)}`, (plan.duration_ms ?? 0) > 2000 && ` in ${span(plan.duration_ms)} or more`, '.'] : 'No copies will move.'),
+      h('p', { class: 'lead' }, plan.copies ? [h('b', {}, count(plan.copies, 'copy', 'copies')), ` will move, about ${bytes(plan.bytes)}`, (plan.duration_ms ?? 0) > 2000 && ` in roughly ${span(plan.duration_ms)}`, '.'] : 'No copies will move.'),
       h('table', {}, h('thead', {}, h('tr', {}, ['Node', 'Copies now', 'after', 'Primary of', 'after'].map((name, i) => h('th', { key: i, scope: 'col' }, name)))),
         h('tbody', {}, plan.nodes.map(n => h('tr', { key: n.node }, h('th', { scope: 'row' }, dot(n.node), n.node),
           h('td', {}, number(n.copies_before)), h('td', { class: Math.sign(n.copies_after - n.copies_before) > 0 ? 'up' : n.copies_after < n.copies_before ? 'down' : '' }, number(n.copies_after)),
