@@ -10,7 +10,7 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/stall"
-	"github.com/kringdb/kring/node/internal/budget"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -76,7 +76,7 @@ func (d distances) updated(t *ring.Table, peers []replica.Delay) distances {
 }
 
 // report adds the delays to a heartbeat if they are due.
-func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, moves *budget.Budget, t *ring.Table, stats *store.Stats, now time.Time) {
+func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, jobs *pacer.Pacer, t *ring.Table, stats *store.Stats, now time.Time) {
 	d.chores = d.chores || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
 	passed := now.Sub(d.at)
 	if passed < delaysEvery {
@@ -93,7 +93,7 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, moves *b
 	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / d.quota) }
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
-		CpuPercent: percent(cpu - d.cpu), MovesCpuPercent: percent(min(moves.TakeCPU(), cpu-d.cpu)), Millicores: uint32(1000 * d.quota),
+		CpuPercent: percent(cpu - d.cpu), MovesCpuPercent: percent(min(jobs.TakeMovesCPU(), cpu-d.cpu)), Millicores: uint32(1000 * d.quota),
 	}
 	// In a large cluster, the followers of this node's partitions matter most.
 	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })

@@ -46,7 +46,6 @@ type Budget struct {
 	hurried map[ring.PartitionID]*bucket // see Hurry
 
 	waited, paused, worked, received atomic.Int64 // see Times
-	computed                         atomic.Int64 // see TakeCPU
 }
 
 // bucket is a token bucket that may be overdrawn, so that no message is too large to be sent.
@@ -225,13 +224,9 @@ func (b *Budget) Yield(ctx context.Context, id ring.PartitionID, worked time.Dur
 		job = pacer.Rereplication
 	}
 	b.worked.Add(int64(worked))
-	b.computed.Add(int64(pacer.CPUOf(job, worked)))
 	b.pacer.Rest(ctx, job, worked, pacer.Due)
 	b.paused.Add(int64(time.Since(began)))
 }
-
-// TakeCPU estimates the CPU time of snapshots since the last call.
-func (b *Budget) TakeCPU() time.Duration { return time.Duration(b.computed.Swap(0)) }
 
 // NoteReceiving counts the time for which a joiner has waited for a chunk.
 func (b *Budget) NoteReceiving(took time.Duration) { b.received.Add(int64(took)) }

@@ -17,22 +17,6 @@ const (
 	movingFor    = 3 * time.Second        // after a move's last pause; it bridges the decisions between two moves
 )
 
-// A CPU quota stops the process in the middle of some turns, and those then last long without any pause. So only the estimated CPU time of
-// a turn counts against the quota.
-const (
-	longestComputed = 2 * time.Millisecond // a longer turn has mostly waited
-	chunkOverhead   = 2                    // gRPC, ingestion and garbage collection take about as long as the timed work on a chunk
-	mostOfQuota     = 0.8                  // replaces a higher share
-)
-
-// CPUOf estimates the CPU time that one turn of a job has cost.
-func CPUOf(job Job, worked time.Duration) time.Duration {
-	if jobs[job].moves {
-		return chunkOverhead * min(worked, longestComputed)
-	}
-	return min(worked, longestComputed)
-}
-
 // Urgency says which pauses a job can afford at the moment.
 type Urgency uint8
 
@@ -55,14 +39,16 @@ type Owner interface{ Pacer() *Pacer }
 
 // Pacer is safe for concurrent use.
 type Pacer struct {
-	mu    sync.Mutex
-	cores float64
-	moved time.Time
-	lanes [len(jobs)]lane
+	mu       sync.Mutex
+	cores    float64
+	moved    time.Time
+	movesCPU time.Duration // see TakeMovesCPU
+	lanes    [len(jobs)]lane
 }
 
 type lane struct {
 	usual part
+	cpu   cpuEstimate
 	paid  time.Time     // when the job's work so far is within its share
 	turn  chan struct{} // full while a worker pauses; workers pause one after the other, so that requests run between any two turns
 }
@@ -109,7 +95,11 @@ func (p *Pacer) charge(job Job, worked time.Duration, urgency Urgency) (paid tim
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	rule, lane, now := &jobs[job], &p.lanes[job], time.Now()
-	part := lane.usual
+	part, cpu := lane.usual, lane.cpu.of(worked)
+	if rule.moves {
+		cpu *= chunkOverhead
+		p.movesCPU += cpu
+	}
 	if urgency == CanWait && rule.besideMoves.share > 0 && now.Sub(p.moved) < movingFor {
 		part = rule.besideMoves
 	}
@@ -122,7 +112,7 @@ func (p *Pacer) charge(job Job, worked time.Duration, urgency Urgency) (paid tim
 	worked = min(worked, part.counted)
 	lasts := float64(worked) / part.share
 	if p.cores < 1 {
-		lasts = max(lasts, float64(CPUOf(job, worked))/min(part.share, mostOfQuota)/p.cores)
+		lasts = max(lasts, float64(cpu)/min(part.share, mostOfQuota)/p.cores)
 	}
 	owed := max(lane.paid.Sub(now), -worked-rule.madeUp) + time.Duration(lasts)
 	lane.paid = now.Add(min(owed, longestPause))

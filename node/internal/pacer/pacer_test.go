@@ -53,7 +53,7 @@ func TestJobsKeepToTheirShares(t *testing.T) {
 		"one move":                    {Snapshot, CanWait, 1, ms, 8, false, 0.25},
 		"four moves":                  {Snapshot, CanWait, 4, ms, 8, false, 0.25},
 		"moves within a quota":        {Snapshot, CanWait, 2, ms, 0.2, false, 0.025},
-		"a move that the quota stops": {Snapshot, CanWait, 1, 25 * ms, 0.2, false, 0.25},
+		"a move that the quota stops": {Snapshot, CanWait, 1, 25 * ms, 0.4, false, 0.25},
 		"a move on a busy node":       {Snapshot, CanWait, 1, 330 * ms, 8, false, 0.825},
 		"without clients":             {Rereplication, CanWait, 1, ms, 8, false, 1},
 	} {
@@ -137,4 +137,16 @@ func TestPauseEndsWithItsContext(t *testing.T) {
 		workers.Wait()
 		require.Equal(t, ms, time.Since(began))
 	})
+}
+
+// The quota stops the process in every fourth turn. Turns that are always long compute for that long.
+func TestStoppedTurnsCountAsUsualOnes(t *testing.T) {
+	for want, turns := range map[time.Duration][]time.Duration{600 * us: {600 * us, 600 * us, 600 * us, 17 * ms}, 3 * ms: {3 * ms}} {
+		p := New()
+		for i := range 400 {
+			p.Rest(t.Context(), Snapshot, turns[i%len(turns)], CanWait)
+		}
+		require.InEpsilon(t, 400*chunkOverhead*want, p.TakeMovesCPU(), 0.1)
+		require.Zero(t, p.TakeMovesCPU())
+	}
 }
