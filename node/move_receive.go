@@ -139,7 +139,11 @@ func (r *receiver) next(ctx context.Context, now time.Time) (inCtx context.Conte
 			}
 			continue
 		}
-		if missing := missingCopies(t, request.Partition); missing > most {
+		missing := missingCopies(t, request.Partition)
+		if r.node.budget.Rereplicates(request.Partition) { // a dead copy stays in an in-sync set that cannot shrink
+			missing = max(missing, 1)
+		}
+		if missing > most {
 			best, most = i, missing
 		}
 	}
@@ -291,7 +295,7 @@ func (in *incoming) run(ctx context.Context) (err error) {
 			return err
 		}
 		if len(chunk.Items) > 0 {
-			n.budget.Yield(ctx, in.Partition, chunk.SizeVT(), time.Since(began))
+			n.budget.Yield(ctx, in.Partition, time.Since(began))
 		}
 	}
 	return nil

@@ -14,10 +14,12 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/traffic"
+	"github.com/kringdb/kring/node/internal/account"
 	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
@@ -76,6 +78,7 @@ type Node struct {
 	changer      *changer
 	joins        *changer
 	receiver     *receiver
+	pacer        *pacer.Pacer
 	budget       *budget.Budget
 	checker      *integrity.Checker
 	repairer     *integrity.Repairer
@@ -85,7 +88,7 @@ type Node struct {
 	usage        *usage.Server
 	moveProgress moveProgress
 	catchUp      catchUp
-	pins         pins
+	accounts     *account.Book
 	backups      backupServer
 	fence        fence.Server
 	sending      sync.WaitGroup // snapshots that are being sent
@@ -128,12 +131,14 @@ func New(cfg Config) (*Node, error) {
 		return nil, fmt.Errorf("node: the store belongs to node %q, not %q: give the data directory of %[2]s or --id %[1]s", identity.Node, cfg.ID)
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), budget: budget.New(), refusals: rate.Sometimes{Interval: time.Second},
+		cfg: cfg, log: cfg.Logger.With("node", cfg.ID), refusals: rate.Sometimes{Interval: time.Second},
 		beat: make(chan struct{}, 1), halted: make(chan struct{}), drained: make(chan struct{}, 1),
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
 		closing: make(chan struct{}), parting: make(chan struct{}),
 	}
-	n.pins.log, n.delays.cores, n.traffic = n.log, cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
+	n.pacer = pacerOf(cfg.Store, n.log)
+	n.budget = budget.New(n.pacer)
+	n.delays.cores, n.traffic = cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
 	var err error
 	n.fullPeers.table = &n.table
@@ -209,6 +214,7 @@ func (n *Node) Run(ctx context.Context) error {
 	// Stop waits for the handlers, because they use parts that are closed after the server.
 	options := append(codec.ServerOptions(), grpc.WaitForHandlers(true))
 	options = append(options, guard.ServerOptions(n.checkToken, n.audit)...)
+	options = append(options, grpc.ChainUnaryInterceptor(n.directWaits.measureCalls))
 	server := grpc.NewServer(append(options, n.cfg.ServerOptions...)...)
 	if n.cfg.Services != nil {
 		n.cfg.Services(server)
@@ -269,7 +275,6 @@ func (n *Node) Run(ctx context.Context) error {
 	tasks.Wait()
 	n.receiving.Wait()
 	n.sending.Wait()
-	n.pins.end()
 	n.traffic.Audit.Flush()
 	n.metrics.unregister()
 	return errors.Join(err, n.coordinators.Close())
