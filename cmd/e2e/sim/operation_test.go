@@ -232,7 +232,7 @@ func limits(c *cluster, begun func()) {
 }
 
 func (c *cluster) limit(rate uint64, moves uint32) {
-	c.promise("the limits", words("rebalance limits --node-rate %dKiB --transfers-per-node %d"+map[bool]string{true: " --repair-floor 64KiB"}[*known != ""], rate>>10, moves),
+	c.promise("the limits", words("rebalance limits --node-rate %dKiB --transfers-per-node %d", rate>>10, moves),
 		ofDocument(c, api.RebalancePath, func(d *api.Rebalance) (any, bool) {
 			return d.Settings, d.Settings.NodeBytesPerSecond != rate || d.Settings.TransfersPerNode != moves
 		}))
