@@ -6,6 +6,7 @@
 #   make race    the concurrent packages under the race detector
 #   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
 #   make sim-cluster  whole clusters on virtual time, with overlapping faults (SEEDS=20 FIRST=1)    make sim-large  the same with 100 nodes
+#   make search   all seeded searches, with new seeds: DURATION=1h
 #   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date, the dashboard's
 #                 types; needs npm
 #   make proto    regenerate the protocol's Go code
@@ -53,7 +54,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test test-all sim sim-cluster sim-large race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: run build test test-all sim sim-cluster sim-large search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 run: build
 	$(BIN)/kring dev --demo
@@ -84,7 +85,7 @@ test-clients: build
 	gateway/testdata/clients/tools $(BIN)/kring
 
 sim:
-	$(SIM) -timeout 0 -seeds $(SEEDS) -first $(FIRST)
+	$(SIM) -timeout 0 -seeds $(SEEDS) -seed $(FIRST)
 
 # docs/internals/simulation.md says why these need a flag of the linker.
 SIM_CLUSTER := $(GO) test -vet=off -tags sim -ldflags=-checklinkname=0 -timeout 0 -count=1 -v ./cmd/e2e/sim
@@ -115,8 +116,11 @@ SKEW     ?=
 REPORTS  ?= $(CURDIR)/reports
 
 soak:
-	KRING_E2E_SOAK=$(DURATION) KRING_E2E_SEED=$(SEED) KRING_E2E_LASTING=$(LASTING) KRING_E2E_REPORTS=$(REPORTS) \
-		KRING_E2E_GROUPS=$(GROUP_SIZE) KRING_E2E_SKEW=$(SKEW) $(GO) test -timeout 0 $(TEST_FLAGS) -count=1 -v -run '^TestSoak$$' ./cmd/e2e
+	KRING_E2E_SOAK=$(DURATION) KRING_E2E_LASTING=$(LASTING) KRING_E2E_REPORTS=$(REPORTS) \
+		KRING_E2E_GROUPS=$(GROUP_SIZE) KRING_E2E_SKEW=$(SKEW) $(GO) test -timeout 0 $(TEST_FLAGS) -count=1 -v -run '^TestSoak$$' ./cmd/e2e $(if $(SEED),-seed $(SEED))
+
+search:
+	.ci/search $(DURATION)
 
 measure:
 	bench/measure $(PARTS)

@@ -2,7 +2,6 @@ package bench_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -15,12 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 	"github.com/kringdb/kring/proto/kverr"
-)
-
-var (
-	modelSeeds = flag.Uint64("model.seeds", 100, "number of worlds for TestRunEqualsItsModel")
-	modelFirst = flag.Uint64("model.first", 1, "seed of the first world")
 )
 
 // world is a run and the server that it loads. Times count from the beginning of the warm-up.
@@ -271,7 +266,7 @@ func (w *world) run(t *testing.T) (r *bench.Result) {
 
 // TestRunEqualsItsModel runs the real runner in virtual time against random servers. A model computes each request on its own.
 func TestRunEqualsItsModel(t *testing.T) {
-	for seed := *modelFirst; seed < *modelFirst+*modelSeeds; seed++ {
+	for seed := range seeded.Each(t, 1, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWorld(seed)
 			t.Logf("%+v", *w)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"path"
 	"slices"
@@ -14,11 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
-)
-
-var (
-	damageSeed  = flag.Uint64("damage.seed", 0, "first seed of TestAnyDamage")
-	damageSeeds = flag.Uint64("damage.seeds", uint64(len(fileKinds)), "number of seeds of TestAnyDamage")
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 // fileKinds are patterns for the names of all files in a node's directory. The kinds with the most cases come more often.
@@ -33,7 +28,7 @@ var fileKinds = []string{
 // No client may get a wrong answer or an error. After one check, the node's store must be complete, also after a crash. A
 // running node must neither stop nor give up its store.
 func TestAnyDamage(t *testing.T) {
-	for seed := *damageSeed; seed < *damageSeed+*damageSeeds; seed++ {
+	for seed := range seeded.Each(t, 0, uint64(len(fileKinds))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { anyDamage(t, seed) })
 		})

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 func TestZoneWithMachine(t *testing.T) {
@@ -68,7 +70,7 @@ func TestCopiesSpreadOverMachinesAndZones(t *testing.T) {
 
 // TestRandomHistoriesWithMachines is TestRandomHistories for nodes that share machines.
 func TestRandomHistoriesWithMachines(t *testing.T) {
-	for seed := range uint64(*histories / 2) {
+	for seed := range seeded.Each(t, 0, 20) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			h := &history{t: t, random: rand.New(rand.NewPCG(seed, 7)), out: make(map[NodeID]bool)}

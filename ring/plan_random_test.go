@@ -1,21 +1,20 @@
 package ring
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-)
 
-var histories = flag.Int("histories", 40, "how many random histories of a cluster TestRandomHistories tries")
+	"github.com/kringdb/kring/internal/testkit/seeded"
+)
 
 // TestRandomHistories puts clusters through joins, failures, returns, wiped disks, drains and changes of weight and
 // zone. In between, plans are carried out wholly, in part or not at all. Every plan must pass checkPlan. Once all nodes
 // are up again, the cluster must come to rest with balanced and spread copies.
 func TestRandomHistories(t *testing.T) {
-	for seed := range uint64(*histories) {
+	for seed := range seeded.Each(t, 0, 40) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)
@@ -32,7 +31,7 @@ func TestRandomHistories(t *testing.T) {
 
 // TestRandomHistoriesWithWeights also changes the weights of partitions. The cluster must come to rest with spread copies.
 func TestRandomHistoriesWithWeights(t *testing.T) {
-	for seed := range uint64(*histories) {
+	for seed := range seeded.Each(t, 0, 40) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)
@@ -53,7 +52,7 @@ func TestRandomHistoriesWithWeights(t *testing.T) {
 // TestRandomHistoriesWithGroups switches groups on at some moment, and has weights in every other history. The cluster must come to rest
 // with spread copies. Without zones and weights, each partition must then be within one group.
 func TestRandomHistoriesWithGroups(t *testing.T) {
-	for seed := range uint64(*histories) {
+	for seed := range seeded.Each(t, 0, 40) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)

@@ -7,7 +7,6 @@
 //
 //   - KRING_E2E_KEYS: the number of keys that are written (default 3,000)
 //   - KRING_E2E_LOAD: the duration of load (default 3 s)
-//   - KRING_E2E_SEED: the seed for the faults; the tests print it
 //   - KRING_E2E_KINDS: the kinds of faults
 //   - KRING_E2E_REPORTS: a directory for the reports of fault runs
 package e2e

@@ -18,19 +18,8 @@ import (
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
-
-// seed returns KRING_E2E_SEED, or standard if that is not set.
-func seed(t *testing.T, standard uint64) uint64 {
-	t.Helper()
-	text := os.Getenv("KRING_E2E_SEED")
-	if text == "" {
-		return standard
-	}
-	n, err := strconv.ParseUint(text, 10, 64)
-	require.NoError(t, err, "KRING_E2E_SEED")
-	return n
-}
 
 // kinds returns the kinds in KRING_E2E_KINDS, which are separated by commas, or standard if that is not set.
 func kinds(standard ...faults.Kind) []faults.Kind {
@@ -66,7 +55,7 @@ func conclude(t *testing.T, name string, reports []*faults.Report) {
 var firstKinds = []faults.Kind{faults.KillNode, faults.MovedCopies, faults.CutBoth}
 
 // TestFaults is the short form of the fault suite. It runs as many kinds of faults as fit into 100 s. The seed is
-// fixed, so that no run passes or fails by the faults that it draws. KRING_E2E_SEED and `make soak` select others.
+// fixed, so that no run passes or fails by the faults that it draws. -seed and `make soak` select others.
 func TestFaults(t *testing.T) {
 	skipIfShort(t)
 	chosen := kinds(slices.DeleteFunc(faults.Kinds(), func(k faults.Kind) bool {
@@ -75,7 +64,7 @@ func TestFaults(t *testing.T) {
 		return illness || long
 	})...)
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
-	c := b.config(seed(t, 1))
+	c := b.config(seeded.One(t, 1))
 	c.Duration = 100 * time.Second
 	c.RecoverWithin = 3 * time.Minute // on a busy machine
 	c.Plan = faults.Plan{HoldLeast: time.Second, HoldMost: 3 * time.Second, NoCoordinators: 5 * time.Second, Pause: 500 * time.Millisecond}
@@ -106,7 +95,7 @@ func TestSoak(t *testing.T) {
 		b.skew(t, ill, 3)
 	}
 	// The seed stays below 2^53, so that every JSON reader can represent it.
-	c := b.config(seed(t, rand.Uint64()>>12))
+	c := b.config(seeded.One(t, rand.Uint64()>>12))
 	c.Duration = duration
 	c.Load.Inserts, c.Load.Pause, c.Load.MixedSizes, c.Load.NearReads = 32, 10*time.Millisecond, true, true
 	c.Load.LongestPause = 400 * time.Millisecond

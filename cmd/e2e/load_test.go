@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -42,7 +43,7 @@ var loads atomic.Int64
 func startLoad(t *testing.T, store faults.Store, mix faults.LoadConfig) *load {
 	t.Helper()
 	mix.Prefix = fmt.Sprintf("load%d/", loads.Add(1))
-	l := &load{Load: faults.NewLoad(store, faults.NewClock(), seed(t, 1), mix), prefix: mix.Prefix}
+	l := &load{Load: faults.NewLoad(store, faults.NewClock(), seeded.One(t, 1), mix), prefix: mix.Prefix}
 	l.stop = sync.OnceFunc(l.Stop)
 	l.Start(t.Context())
 	t.Cleanup(l.stop)

@@ -27,20 +27,21 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 // TestSameAnswersAsTheRelease sends the same requests and commands to the newest release and to this build. Each difference fails
 // unless knownDifferences explains it.
 //
-// KRING_E2E_RELEASE names another release, and KRING_E2E_BUILD a release in place of this build. KRING_E2E_SEED selects other requests,
+// KRING_E2E_RELEASE names another release, and KRING_E2E_BUILD a release in place of this build. -seed selects other requests,
 // and KRING_E2E_KEYS their number, of which a third is sent.
 func TestSameAnswersAsTheRelease(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	seed, err := strconv.ParseUint(cmp.Or(os.Getenv("KRING_E2E_SEED"), "1"), 10, 64)
-	require.NoError(t, err)
+	seed := seeded.One(t, 1)
 	from, upTo := newestRelease(t), cmp.Or(os.Getenv("KRING_E2E_BUILD"), unreleased)
 	var build string
+	var err error
 	if upTo == unreleased {
 		build, err = binary()
 		require.NoError(t, err)
@@ -73,7 +74,7 @@ func TestSameAnswersAsTheRelease(t *testing.T) {
 	}
 	if t.Failed() {
 		t.Logf("Undo each difference, or name it in CHANGELOG.md and in knownDifferences. To repeat:\n"+
-			"KRING_E2E_RELEASE=%s KRING_E2E_SEED=%d KRING_E2E_KEYS=%d go test ./cmd/e2e -run %s", from.name, seed, keyCount(t), t.Name())
+			"KRING_E2E_RELEASE=%s -seed=%d KRING_E2E_KEYS=%d go test ./cmd/e2e -run %s", from.name, seed, keyCount(t), t.Name())
 	}
 }
 

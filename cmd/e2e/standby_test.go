@@ -17,15 +17,16 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/standby"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 // TestStandby runs a bank, a job queue, renamed collections and renewed short TTLs, while members of both clusters, the continuous backup
 // and the follower are killed. Then it kills the source, promotes the standby, and compares that with what the clients have seen.
 //
-// KRING_E2E_STANDBY=10m adds random faults for that time, and also demands that at most 4 s of writes are lost. KRING_E2E_SEED selects them.
+// KRING_E2E_STANDBY=10m adds random faults for that time, and also demands that at most 4 s of writes are lost. -seed selects them.
 func TestStandby(t *testing.T) {
 	skipIfShort(t)
-	duration, random := setting(t, "KRING_E2E_STANDBY", 0, time.ParseDuration), rand.New(rand.NewPCG(seed(t, 1), 80))
+	duration, random := setting(t, "KRING_E2E_STANDBY", 0, time.ParseDuration), rand.New(rand.NewPCG(seeded.One(t, 1), 80))
 	if duration == 0 {
 		t.Parallel()
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -83,7 +84,7 @@ func newTraffic(t *testing.T, b *breakable, keys int) *traffic {
 	loaded, err := bench.Load(t.Context(), bench.LoadConfig{Target: target, Keys: mix.Keys, Sizes: bench.FixedSize(trafficValueBytes)})
 	require.NoError(t, err)
 	t.Logf("%d keys of %d bytes written in %v", loaded.Keys, trafficValueBytes, rounded(loaded.Elapsed))
-	tr.load = faults.NewLoad(b.store, faults.NewClock(), seed(t, 1), faults.LoadConfig{
+	tr.load = faults.NewLoad(b.store, faults.NewClock(), seeded.One(t, 1), faults.LoadConfig{
 		Prefix: "checked/", Registers: 2, Inserts: 4, Lists: -1, Counters: -1, Expiring: -1, Pause: 100 * time.Millisecond,
 	})
 	return tr

@@ -9,15 +9,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 var (
-	seedCount    = flag.Int("seeds", 2000, "how many seeds the simulator runs")
-	firstSeed    = flag.Uint64("first", 1, "the first of them")
 	controlCount = flag.Int("control", 200, "how many seeds check that ablations notice nothing where nothing is removed")
 	allAcross    = flag.Bool("across", false, "all seeds run transactions across partitions, not only every eighth")
 	allNear      = flag.Bool("near", false, "all seeds read from followers, not only half of them")
-	oneSeed      = flag.Uint64("seed", 0, "replay this seed alone and print what happens")
 )
 
 func TestMain(m *testing.M) {
@@ -25,26 +24,27 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestSimulator runs the protocol on simulated nodes, disks, clocks and networks; see world. To replay a seed that
-// fails, use -seed.
+// TestSimulator runs the protocol on simulated nodes, disks, clocks and networks; see world. With a single seed, it prints
+// every message.
 func TestSimulator(t *testing.T) {
-	if *oneSeed != 0 {
-		w := newWorld(*oneSeed, nil, true)
+	first, seeds := seeded.Range(1, 2000)
+	if seeds == 1 {
+		w := newWorld(first, nil, true)
 		err := w.run()
-		t.Logf("transcript of seed %d:\n%s", *oneSeed, w.printed.String())
+		t.Logf("transcript of seed %d:\n%s", first, w.printed.String())
 		if err != nil {
-			t.Fatalf("seed %d: %v", *oneSeed, err)
+			t.Fatalf("seed %d: %v", first, err)
 		}
 		return
 	}
-	count := *seedCount
+	count := int(seeds)
 	if testing.Short() || raced {
 		count = min(count, 200)
 	}
 	var seen [sightings]int
-	seed, err := firstFailure(nil, *firstSeed, count, &seen)
+	seed, err := firstFailure(nil, first, count, &seen)
 	if err != nil {
-		t.Fatalf("seed %d: %v\nreplay: go test ./node/replica -run 'TestSimulator$' -v -seed %d", seed, err, seed)
+		t.Fatalf("seed %d: %v\n%s", seed, err, seeded.Repeat(t, seed))
 	}
 	t.Log(describeSeen(&seen, count))
 }

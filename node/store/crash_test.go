@@ -5,9 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -15,14 +13,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/seeded"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
 
 var (
-	crashSeed = flag.Uint64("crash.seed", 1, "the first seed of TestCrash; 0 takes a random one (also KRING_CRASH_SEED)")
-	crashFor  = flag.Duration("crash.for", 8*time.Second, "how long TestCrash runs")
+	crashFor = flag.Duration("crash.for", 8*time.Second, "how long TestCrash runs at most")
 )
 
 // TestCrash runs random workloads and simulates a power cut at every write, sync, rename and removal. Each cut keeps
@@ -34,24 +32,18 @@ var (
 //
 // A seed fixes the workloads and what each cut loses, but not how the store's goroutines are scheduled.
 func TestCrash(t *testing.T) {
-	seed := *crashSeed
-	if s := os.Getenv("KRING_CRASH_SEED"); s != "" {
-		var err error
-		seed, err = strconv.ParseUint(s, 10, 64)
-		require.NoError(t, err)
-	}
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("replay with KRING_CRASH_SEED=%d", seed)
 	limit := *crashFor
 	if testing.Short() {
 		limit /= 8
 	}
 	cuts, rounds, flipped := 0, 0, 0
-	for begun := time.Now(); time.Since(begun) < limit && !t.Failed(); rounds++ {
-		n, f := crashChain(t, seed+uint64(rounds), begun.Add(limit))
-		cuts, flipped = cuts+n, flipped+f
+	until := time.Now().Add(limit)
+	for seed := range seeded.Each(t, 1, 1<<32) {
+		if time.Now().After(until) {
+			break
+		}
+		n, f := crashChain(t, seed, until)
+		cuts, rounds, flipped = cuts+n, rounds+1, flipped+f
 	}
 	t.Logf("%d cuts in %d chains of crashes, %d of them after a snapshot was installed", cuts, rounds, flipped)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 var largeNodes = flag.Int("nodes", 0, "the nodes of TestLargeCluster; 0: it does not run")
@@ -23,7 +24,8 @@ func TestLargeCluster(t *testing.T) {
 	if *largeNodes == 0 {
 		t.Skip("it takes minutes: make sim-large")
 	}
-	o, err := simulate(t, *firstSeed, (*world).growAndLoseZone, fmt.Sprint("-nodes=", *largeNodes))
+	seed, _ := seeded.Range(1, 1)
+	o, err := simulate(t, seed, (*world).growAndLoseZone, fmt.Sprint("-nodes=", *largeNodes))
 	require.NoError(t, err)
 	fmt.Println("| step | simulated time | entries of Raft | new epochs | messages | of them in gossip |\n|---|---|---|---|---|---|")
 	fmt.Printf("%s\n%.0f s of CPU time\n", strings.Join(o.Figures, "\n"), o.cpu.Seconds())

@@ -22,20 +22,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 var (
-	firstSeed = flag.Uint64("seed", 1, "the first seed")
-	seedCount = flag.Uint64("seeds", 2, "how many seeds run")
-	workers   = flag.Int("workers", runtime.NumCPU(), "how many seeds run at a time")
-	reports   = flag.String("reports", "../../../reports", "the directory that gets the timeline and the logs of each failure")
-	only      = flag.String("only", "", "the faults, operations and recoveries that may occur, separated by commas; empty: all")
-	known     = flag.String("known", "", "a regular expression for violations after which a run continues; they still fail it")
-	stop      = flag.Bool("stop", false, "begin no further seed after a failure")
-	keep      = flag.Bool("keep", false, "also keep the timeline and the logs of runs that pass")
-	profile   = flag.String("profile", "", "the file for a CPU profile of the run")
-	childDir  = flag.String("child", "", "set for the process of one run: its directory")
-	defect    = flag.String("defect", "", "a defect of the simulated machines, to prove the checks")
+	workers  = flag.Int("workers", runtime.NumCPU(), "how many seeds run at a time")
+	reports  = flag.String("reports", "../../../reports", "the directory that gets the timeline and the logs of each failure")
+	only     = flag.String("only", "", "the faults, operations and recoveries that may occur, separated by commas; empty: all")
+	known    = flag.String("known", "", "a regular expression for violations after which a run continues; they still fail it")
+	stop     = flag.Bool("stop", false, "begin no further seed after a failure")
+	keep     = flag.Bool("keep", false, "also keep the timeline and the logs of runs that pass")
+	profile  = flag.String("profile", "", "the file for a CPU profile of the run")
+	childDir = flag.String("child", "", "set for the process of one run: its directory")
+	defect   = flag.String("defect", "", "a defect of the simulated machines, to prove the checks")
 )
 
 // outcome is what a run leaves in its directory.
@@ -54,14 +54,14 @@ const outcomeFile = "outcome.json"
 // simulate runs a scenario in a process of its own. That process runs the same test, in which simulate does not return.
 func simulate(t *testing.T, seed uint64, scenario func(*world), flags ...string) (o outcome, err error) {
 	if *childDir != "" {
-		inBubble(t, func() int { return runWorld(*firstSeed, *childDir, scenario) })
+		inBubble(t, func() int { return runWorld(seed, *childDir, scenario) })
 	}
 	dir, err := filepath.Abs(filepath.Join(*reports, fmt.Sprint("sim-", t.Name(), "-", seed)))
 	if err = errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o750)); err != nil {
 		return o, err
 	}
 	child := exec.CommandContext(t.Context(), os.Args[0], append([]string{
-		"-test.run=^" + t.Name() + "$", fmt.Sprint("-seed=", seed), "-child=" + dir, "-only=" + *only, "-profile=" + *profile, "-defect=" + *defect,
+		"-test.run=^" + t.Name() + "$", fmt.Sprint("-seed=", seed), "-seeds=1", "-child=" + dir, "-only=" + *only, "-profile=" + *profile, "-defect=" + *defect,
 		"-known=" + *known,
 	}, flags...)...)
 	child.Env = []string{"GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=8GiB", "GODEBUG=tracebacklabels=1", "TMPDIR=" + filepath.Join(dir, "files")}
@@ -87,7 +87,8 @@ func TestCluster(t *testing.T) {
 	var runs errgroup.Group
 	runs.SetLimit(*workers)
 	total := outcome{Counts: map[string]int{}}
-	for seed := *firstSeed; seed < *firstSeed+*seedCount && (*childDir == "" || seed == *firstSeed); seed++ {
+	first, count := seeded.Range(1, 2)
+	for seed := first; seed < first+count; seed++ {
 		runs.Go(func() error {
 			if t.Failed() && *stop {
 				return nil

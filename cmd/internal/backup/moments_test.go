@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -59,11 +60,13 @@ type world struct {
 func TestEveryPromisedMomentRestores(t *testing.T) {
 	counts := map[string]int{}
 	seeds := []uint64{3214} // a period ends exactly where --keep-within begins
-	for i := range *seedCount {
-		seeds = append(seeds, *firstSeed+i)
+	first, count := seeded.Range(0, 42)
+	for i := range count {
+		seeds = append(seeds, first+i)
 	}
 	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			seeded.Note(t, seed)
 			w := &world{t: t, random: rand.New(rand.NewPCG(seed, 2)), now: 1_700_000_000_000, counts: counts}
 			for i := range w.sites {
 				w.sites[i] = &site{model: newModel(fmt.Sprint("site", i), 2, seed)}
@@ -85,7 +88,7 @@ func TestEveryPromisedMomentRestores(t *testing.T) {
 		})
 	}
 	t.Log(counts)
-	if *seedCount > 40 {
+	if count > 40 {
 		for _, risk := range []string{"promised", "listed", "gap", "dropped", "refused", "inherited", "full", "early", "held", "released"} {
 			require.Positive(t, counts[risk], "the worlds must not avoid the risk %q", risk)
 		}

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,12 +11,8 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-)
-
-var (
-	firstSeed = flag.Uint64("history.seed", 0, "first seed of the tests with a model")
-	seedCount = flag.Uint64("history.seeds", 42, "number of seeds of the tests with a model")
 )
 
 // history is a cluster, a target and an operator to whom random things happen.
@@ -48,7 +43,8 @@ type history struct {
 func TestExitZeroMeansTheKeys(t *testing.T) {
 	public, secret := testKeys(t)
 	var increments, restores, streamed, held int
-	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+	first, count := seeded.Range(0, 42)
+	for seed := range seeded.Each(t, first, count) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			h := &history{t: t, c: newModel("source", 3, seed), to: newMemory(), take: taking(), common: quiet, keys: map[time.Time]map[string]string{}}
 			h.c.noMarks, h.to.immutable, h.take.round = seed%3 == 1, seed%7 == 2, []time.Duration{-1, time.Hour}[seed%2]
@@ -74,9 +70,9 @@ func TestExitZeroMeansTheKeys(t *testing.T) {
 			restores, streamed = restores+h.restores, streamed+h.checkPeriods()
 		})
 	}
-	if *seedCount > 10 {
+	if count > 10 {
 		require.Positive(t, held)
-		require.Greater(t, min(increments, restores, streamed), int(*seedCount), "the histories must not avoid the risk")
+		require.Greater(t, min(increments, restores, streamed), int(count), "the histories must not avoid the risk")
 	}
 }
 

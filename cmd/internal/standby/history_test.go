@@ -3,7 +3,6 @@ package standby
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -20,19 +19,15 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 	"github.com/kringdb/kring/ring"
-)
-
-var (
-	firstSeed = flag.Uint64("history.seed", 0, "first seed of TestEveryClaimIsTrue")
-	seeds     = flag.Uint64("history.seeds", 40, "number of seeds of TestEveryClaimIsTrue")
 )
 
 // TestEveryClaimIsTrue runs continuous backups, appliers, promotions and planned switches through random histories of kills and recoveries.
 // A source has two standbys, or a chain of two. A standby passes no recovery of its source before a printed command releases that,
 // and stops for nothing else. The seed selects the events, but not the scheduling.
 func TestEveryClaimIsTrue(t *testing.T) {
-	for seed := *firstSeed; seed < *firstSeed+*seeds && !t.Failed(); seed++ {
+	for seed := range seeded.Each(t, 0, 40) {
 		inWorld(t, seed, func(w *world) {
 			h := newHistory(w, seed)
 			for step := 0; step < 25 && !w.t.Failed(); step++ {

@@ -19,6 +19,6 @@
 // time and the links of nodes, and check what clients see.
 //
 //	go test ./coordinator/internal/liveness -run 'TestEveryPair'
-//	go test ./coordinator/internal/liveness -run 'TestRandomWorlds' -worlds 10000
-//	go test ./coordinator/internal/liveness -run 'TestPlanner' -worlds 800
+//	go test ./coordinator/internal/liveness -run 'TestRandomWorlds' -seeds 10000
+//	go test ./coordinator/internal/liveness -run 'TestPlanner' -seeds 100
 package liveness

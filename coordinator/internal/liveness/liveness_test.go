@@ -8,12 +8,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 var (
-	worlds     = flag.Int("worlds", 100, "how many worlds TestRandomWorlds tries; the tests of the planner try an eighth")
-	firstWorld = flag.Uint64("first", 0, "the seed of the first one")
-	verbose    = flag.Bool("changes", false, "log every change of a partition in a world that fails")
+	verbose = flag.Bool("changes", false, "log every change of a partition in a world that fails")
 )
 
 // shapes have 3, 4 and 6 nodes. With zones, one of them has a single node, or each has two.
@@ -96,9 +96,10 @@ func TestEveryPair(t *testing.T) {
 
 // TestRandomWorlds varies the number of copies too. Conditions begin and end at any moment, and some last.
 func TestRandomWorlds(t *testing.T) {
-	for seed := *firstWorld; seed < *firstWorld+uint64(*worlds); seed++ {
+	for seed := range seeded.Each(t, 0, 100) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
+			seeded.Note(t, seed)
 			random := rand.New(rand.NewPCG(seed, 1))
 			s := shape{replicas: []int{1, 2, 3, 3, 3, 4, 5}[random.IntN(7)]}
 			s.nodes, s.minInSync = max(s.replicas, 2)+random.IntN(7-s.replicas), max(s.replicas-random.IntN(3), 1)

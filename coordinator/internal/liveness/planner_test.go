@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -17,9 +18,10 @@ import (
 var fiveNodes = shape{nodes: 5, replicas: 3, minInSync: 2}
 
 func eachFineWorld(t *testing.T, run func(*world)) {
-	for seed := *firstWorld; seed < *firstWorld+uint64(max(*worlds/8, 1)); seed++ {
+	for seed := range seeded.Each(t, 0, 12) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
+			seeded.Note(t, seed)
 			w := anyFineWorld(seed)
 			run(w)
 			w.verify(t)

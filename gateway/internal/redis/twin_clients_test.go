@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 // The forms of TestRandomClients. L is a list, Z a sorted set, X a stream, S a string, K any of them, and v a value that is never used again.
@@ -50,7 +51,7 @@ type twinClients struct {
 func TestRandomClients(t *testing.T) {
 	socket := redisSocket(t)
 	admin := dial(t, "unix", socket)
-	for seed := range 10 * *twinSeeds {
+	for seed := range seeded.Each(t, 0, 30) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			store := newMemory()
 			w := &twinClients{t: t, random: rand.New(rand.NewPCG(seed, 2)), doors: []*door{open(t, store), open(t, store)}, admin: admin}

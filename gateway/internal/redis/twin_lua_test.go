@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -11,11 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/core"
-)
-
-var (
-	luaPrograms = flag.Uint64("lua.programs", 4000, "programs of TestRandomPrograms, and texts of TestRandomSyntax")
-	luaFirst    = flag.Uint64("lua.first", 0, "the seed of the first of them")
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
 // luaPrelude runs programs, and returns a trace of each. Programs call T to add values to their trace, F to use up their fuel,
@@ -56,7 +51,8 @@ func TestRandomPrograms(t *testing.T) {
 	const batch = 20
 	patient := func(_ *core.Config, c *Config) { c.commandTimeout = time.Minute } // for a busy machine
 	theirs, ours, failures := startRedis(t), open(t, newMemory(), patient).dial(), 0
-	for first, end := *luaFirst, *luaFirst+*luaPrograms; first < end; first += batch {
+	from, count := seeded.Range(0, 4000)
+	for first, end := from, from+count; first < end; first += batch {
 		var programs []string
 		for seed := first; seed < min(first+batch, end); seed++ {
 			programs = append(programs, "run(function(...)\n"+randomProgram(seed)+"end)\n")
@@ -71,7 +67,7 @@ func TestRandomPrograms(t *testing.T) {
 		for i := range programs {
 			if want.items[i].text != got.items[i].text {
 				failures++
-				t.Errorf("seed %d:\n%s%s", first+uint64(i), programs[i], firstDifference(want.items[i].text, got.items[i].text))
+				t.Errorf("%s%s\n%s", programs[i], firstDifference(want.items[i].text, got.items[i].text), seeded.Repeat(t, first+uint64(i)))
 			}
 		}
 		require.Less(t, failures, 10)
@@ -94,7 +90,7 @@ func TestRandomSyntax(t *testing.T) {
 	pieces := strings.Split("end|do|(|)|[|]|{|}|[[|]]|[==[|[=|--|--[[|'|\"|\\|\\300|\n|\r\n|=|,|;|.|..|...|:|~|1e|0x|3..2|break|return|local|"+
 		"function|until|x|\x01|\xe9| ", "|")
 	theirs, ours := startRedis(t), open(t, newMemory()).dial()
-	for seed := *luaFirst; seed < *luaFirst+*luaPrograms/4; seed++ {
+	for seed := range seeded.Each(t, 0, 1000) {
 		random, text := rand.New(rand.NewPCG(seed, 3)), "\n"+randomProgram(seed)
 		at := 1 + random.IntN(len(text)-1)
 		text = text[:at] + pieces[random.IntN(len(pieces))] + text[min(at+random.IntN(4), len(text)):]

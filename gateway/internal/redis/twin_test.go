@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -18,9 +17,8 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/seeded"
 )
-
-var twinSeeds = flag.Uint64("twin.seeds", 3, "seeds of TestRandomCommands")
 
 // startRedis returns a connection to a new redis-server 7.0. Other versions print scores and errors differently.
 func startRedis(t *testing.T) *peer { return dial(t, "unix", redisSocket(t)) }
@@ -185,7 +183,7 @@ func sortedItems(items []reply, width int) []reply {
 func TestRandomCommands(t *testing.T) {
 	theirs, seen, differences := startRedis(t), map[string]bool{}, 0
 	doors := []*door{open(t, newMemory()), open(t, newMemory(), smallPages)}
-	for seed := range *twinSeeds {
+	for seed := range seeded.Each(t, 0, 3) {
 		d := doors[min(seed%3, 1)]
 		ours, wide := d.dial(), int(seed%3)
 		theirs.extend()
