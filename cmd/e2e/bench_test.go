@@ -53,9 +53,8 @@ func readJSON(t *testing.T, path string, into any) {
 	require.NoError(t, json.Unmarshal(text, into))
 }
 
-// TestBenchStandard runs the whole standard set briefly on a cluster of processes.
-func TestBenchStandard(t *testing.T) {
-	skipIfShort(t)
+// checkBenchStandard runs the whole standard set briefly on a cluster of processes.
+func checkBenchStandard(t *testing.T) {
 	page, figures := pageFor(t, experiment.StandardPlace.Begin(), experiment.StandardPlace.End()), filepath.Join(t.TempDir(), "standard.json")
 	out := benchmark(t, "standard", "--quick", "--seed", "3", "--markdown", page, "--json", figures)
 	assert.Contains(t, out, "bare handler")
@@ -88,10 +87,9 @@ func TestBenchStandard(t *testing.T) {
 	}
 }
 
-// TestBenchCost runs one point of each axis briefly on clusters of processes. It checks the figures, the tables and the
+// checkBenchCost runs one point of each axis briefly on clusters of processes. It checks the figures, the tables and the
 // page.
-func TestBenchCost(t *testing.T) {
-	skipIfShort(t)
+func checkBenchCost(t *testing.T) {
 	place, dir := experiment.CostPlace, t.TempDir()
 	page, figures, plots, again := pageFor(t, place.Begin(), place.End()), filepath.Join(dir, "c.json"), filepath.Join(dir, "c.html"), filepath.Join(dir, "a.html")
 	out := benchmark(t, "cost", "--quick", "--keys", "30", "--nodes", "4", "--value-sizes", "1048576", "--key-counts", "500", "--rate", "50",

@@ -39,6 +39,8 @@ func TestFigures(t *testing.T) {
 		name string
 		run  func(t *testing.T)
 	}{
+		{"BenchStandard", checkBenchStandard},
+		{"BenchCost", checkBenchCost},
 		{"Kill", figureKill},
 		{"KillAll", figureKillAll},
 		{"Stop", figureStop},

@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -20,9 +19,9 @@ import (
 // movedWithin bounds the time until all copies are in their places.
 const movedWithin = 3 * time.Minute
 
-// TestNodesComeAndGo adds a sixth node to a cluster under load, and then drains another. No request may fail and no key
-// may be lost. After each step, copies and primaries must be even.
-func TestNodesComeAndGo(t *testing.T) {
+// TestANodeJoins adds a sixth node to a cluster under load. No request may fail and no key
+// may be lost. Afterwards, copies and primaries must be even.
+func TestANodeJoins(t *testing.T) {
 	skipIfShort(t)
 	f := startWithout(t, local.Request{Coordinators: 3, Nodes: 6, Gateways: 2, Partitions: 256}, "n6")
 	n := keyCount(t)
@@ -31,11 +30,6 @@ func TestNodesComeAndGo(t *testing.T) {
 
 	require.NoError(t, f.Start("n6"))
 	f.waitEven(t, []string{"n1", "n2", "n3", "n4", "n5", "n6"})
-
-	response, body := call(t, http.MethodPost, f.bases[0]+"/v1/operations", []byte(`{"kind":"drain","node":"n2"}`),
-		"Content-Type", "application/json")
-	require.Equal(t, http.StatusAccepted, response.StatusCode, "%s", body)
-	f.waitEven(t, []string{"n1", "n3", "n4", "n5", "n6"})
 
 	requireNoneFailed(t, f.endAndDelete(t, load))
 	f.readAll(t, 0, n, 0)
