@@ -13,9 +13,8 @@ import (
 )
 
 const (
-	backlog   = 1024        // connections that wait for Accept
-	synRepeat = time.Second // after a lost attempt to connect
-	firstPort = 32768       // of the ports that the network chooses
+	backlog   = 1024  // connections that wait for Accept
+	firstPort = 32768 // of the ports that the network chooses
 )
 
 // Network connects hosts. One mutex guards all of it.
@@ -30,6 +29,7 @@ type Network struct {
 	slow      map[netip.Addr]time.Duration
 	ports     uint16
 	traffic   Traffic
+	changed   chan struct{} // closed and replaced at each change
 }
 
 // link is one direction between two addresses. The zero address stands for every other address.
@@ -42,7 +42,7 @@ type Traffic struct{ Writes, Datagrams, Bytes int64 }
 func New(latency time.Duration) *Network {
 	return &Network{
 		latency: latency, listeners: map[netip.AddrPort]*Listener{}, sockets: map[netip.AddrPort]*Socket{}, conns: map[*conn]struct{}{},
-		cuts: map[link]int{}, slow: map[netip.Addr]time.Duration{},
+		cuts: map[link]int{}, slow: map[netip.Addr]time.Duration{}, changed: make(chan struct{}),
 	}
 }
 
@@ -58,6 +58,8 @@ func (n *Network) change(do func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	do()
+	close(n.changed)
+	n.changed = make(chan struct{})
 	for c := range n.conns {
 		c.changed.Broadcast()
 	}
@@ -233,35 +235,40 @@ func (h *Host) Dial(ctx context.Context, address string) (net.Conn, error) {
 	h.network.mu.Lock()
 	wait := 2 * h.network.delay(h.ip, to.Addr())
 	h.network.mu.Unlock()
-	for ; ; wait = synRepeat {
-		select {
-		case <-time.After(wait):
-		case <-ctx.Done():
-			return nil, failure("dial", ctx.Err())
-		}
-		if c, err := h.connect(to); c != nil || err != nil {
+	select {
+	case <-time.After(wait):
+	case <-ctx.Done():
+	}
+	for ctx.Err() == nil {
+		c, changed, err := h.connect(to)
+		if changed == nil {
 			return c, err
 		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
 	}
+	return nil, failure("dial", ctx.Err())
 }
 
-// connect returns neither a connection nor an error if the attempt is lost.
-func (h *Host) connect(to netip.AddrPort) (net.Conn, error) {
+// connect makes one attempt. If that is lost, it returns a channel that is closed when the next one may succeed.
+func (h *Host) connect(to netip.AddrPort) (_ net.Conn, changed <-chan struct{}, _ error) {
 	n := h.network
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	switch l := n.listeners[to]; {
 	case h.ended:
-		return nil, failure("dial", net.ErrClosed)
-	case h.paused || n.isCut(h.ip, to.Addr()) || n.isCut(to.Addr(), h.ip) || l != nil && len(l.dialed) == backlog:
-		return nil, nil
-	case l == nil:
-		return nil, failure("dial", syscall.ECONNREFUSED)
+		return nil, nil, failure("dial", net.ErrClosed)
+	case h.paused || n.isCut(h.ip, to.Addr()) || n.isCut(to.Addr(), h.ip):
+		return nil, n.changed, nil
+	case l == nil || len(l.dialed) == backlog:
+		return nil, nil, failure("dial", syscall.ECONNREFUSED)
 	default:
 		here, there := h.newConn(h.freePort()), l.host.newConn(to)
 		here.peer, there.peer = there, here
 		l.dialed <- there
-		return here, nil
+		return here, nil, nil
 	}
 }
 
