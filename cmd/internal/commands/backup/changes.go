@@ -2,7 +2,6 @@ package backup
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/jsontext"
 )
 
 const backupChangesHelp = `Show when keys were written and deleted, from the files of 'kring backup --continuous'. A row counts the keys that have
@@ -145,7 +145,7 @@ func (r *changeRows) flush() error {
 	if r.json {
 		row := map[string]any{"before": before, "after": after, "puts": puts, "deletes": deletes}
 		output.Bytes(row, "key", r.first.Key)
-		return json.NewEncoder(r.w).Encode(row)
+		return jsontext.WriteLine(r.w, row)
 	}
 	text := fmt.Sprintf(changeLayout, before, after, puts, deletes, output.Printable(string(r.first.Key)))
 	if more := puts + deletes - 1; more > 0 {
