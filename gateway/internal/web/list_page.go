@@ -1,0 +1,117 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"sync"
+	"unicode/utf8"
+
+	"github.com/kringdb/kring/ring/client"
+)
+
+// pageText is the JSON of a page of keys, byte for byte as Exchange.SendJSON writes an api.Keys. encoding/json would take more time
+// than all other steps of a listing together, so pageText writes the usual keys itself.
+type pageText struct {
+	text []byte
+	keys int
+}
+
+// keptPageBytes is the largest buffer that is kept for the next page.
+const keptPageBytes = 1 << 20
+
+var pageTexts = sync.Pool{New: func() any { return new(pageText) }}
+
+// newPageText returns an empty page. The caller must release it.
+func newPageText() *pageText {
+	p := pageTexts.Get().(*pageText)
+	p.text, p.keys = append(p.text[:0], "{\n  \"keys\": ["...), 0
+	return p
+}
+
+func (p *pageText) release() {
+	if cap(p.text) <= keptPageBytes {
+		pageTexts.Put(p)
+	}
+}
+
+// add adds a key. values adds its value and attributes.
+func (p *pageText) add(item *client.Item, values bool) error {
+	text, a := p.text, &item.Attributes
+	if need := len(item.Key) + len(item.Value) + 256; cap(text)-len(text) < need {
+		text = append(make([]byte, 0, 2*len(text)+need), text...) // append would grow it by only a quarter
+	}
+	if p.keys++; p.keys > 1 {
+		text = append(text, ',')
+	}
+	text = append(text, "\n    "...)
+	usual := len(item.Key) > 0 && utf8.Valid(item.Key) && a.Expires.IsZero() &&
+		(!values || utf8.Valid(item.Value) && a.ContentEncoding == "" && len(a.Metadata) == 0)
+	if !usual {
+		encoded, err := json.MarshalIndent(viewKey(item, values), "    ", "  ")
+		if err != nil {
+			return fmt.Errorf("encoding the answer: %w", err)
+		}
+		p.text = append(text, encoded...)
+		return nil
+	}
+	text = appendPageString(append(text, "{\n      \"key\": "...), item.Key)
+	text = strconv.AppendUint(append(text, ",\n      \"version\": "...), item.Version, 10)
+	text = strconv.AppendUint(append(text, ",\n      \"bytes\": "...), item.Size, 10)
+	if values {
+		text = appendPageString(append(text, ",\n      \"value\": "...), item.Value)
+	}
+	if values && a.ContentType != "" {
+		text = appendPageString(append(text, ",\n      \"content_type\": "...), textOf(a.ContentType))
+	}
+	p.text = append(text, "\n    }"...)
+	return nil
+}
+
+// end returns the whole text. next is the cursor of the next page; empty: this is the last.
+func (p *pageText) end(next string) []byte {
+	if p.keys > 0 {
+		p.text = append(p.text, "\n  "...)
+	}
+	p.text = append(p.text, ']')
+	if next != "" {
+		p.text = appendPageString(append(p.text, ",\n  \"next\": "...), next)
+	}
+	p.text = append(p.text, "\n}\n"...)
+	return p.text
+}
+
+// appendPageString appends UTF-8 as a JSON string, with the escapes of encoding/json.
+func appendPageString[T string | []byte](text []byte, s T) []byte {
+	text = append(text, '"')
+	from := 0
+	for i := 0; i < len(s); i++ {
+		c := s[i]
+		if plainInPage[c] {
+			continue
+		}
+		escape, length := pageEscapes[c], 1
+		if c == lineEndsLead {
+			if s[i+1] != 0x80 || s[i+2]&^1 != 0xa8 {
+				continue
+			}
+			escape, length = [...]string{`\u2028`, `\u2029`}[s[i+2]&1], 3
+		}
+		text, from = append(append(text, s[from:i]...), escape...), i+length
+	}
+	return append(append(text, s[from:]...), '"')
+}
+
+// lineEndsLead is the first of the three bytes of U+2028 and U+2029.
+const lineEndsLead = 0xe2
+
+// pageEscapes has what encoding/json writes for the ASCII characters that it escapes.
+var plainInPage, pageEscapes = func() (plain [256]bool, escapes [256]string) {
+	for c := range plain {
+		plain[c] = c != lineEndsLead
+		if quoted, err := json.Marshal(string(rune(c))); c < utf8.RuneSelf && err == nil && len(quoted) > len(`"c"`) {
+			plain[c], escapes[c] = false, string(quoted[1:len(quoted)-1])
+		}
+	}
+	return plain, escapes
+}()

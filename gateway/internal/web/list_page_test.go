@@ -1,0 +1,43 @@
+package web
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// FuzzPageText compares a page with what encoding/json writes for it.
+func FuzzPageText(f *testing.F) {
+	var ascii []byte
+	for c := range byte(0x80) {
+		ascii = append(ascii, c)
+	}
+	for _, text := range []string{"", "plain", string(ascii), "é€\u2027\u2028\u2029\u202a😀\ufffd", "\xff", "\xe2\x80"} {
+		f.Add(text, "value", "")
+		f.Add("key", text, "next")
+		f.Add("key", "value", text)
+	}
+	f.Fuzz(func(t *testing.T, key, value, other string) {
+		for _, a := range []client.Attributes{
+			{}, {ContentType: other}, {ContentEncoding: other}, {Metadata: map[string]string{"name": other}}, {Expires: time.Unix(1e9, 0)},
+		} {
+			for keys := range 4 {
+				item := client.Item{Key: []byte(key), Version: 7, Size: uint64(len(value)), Value: []byte(value), Attributes: a}
+				page, want := newPageText(), api.Keys{Keys: []api.Key{}, Next: textOf(other)}
+				for i := range keys {
+					require.NoError(t, page.add(&item, i != 1))
+					want.Keys = append(want.Keys, viewKey(&item, i != 1))
+				}
+				text, err := json.MarshalIndent(want, "", "  ")
+				require.NoError(t, err)
+				require.Equal(t, string(text)+"\n", string(page.end(want.Next)))
+				page.release()
+			}
+		}
+	})
+}
