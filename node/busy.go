@@ -102,6 +102,7 @@ func (s *session) observe(r *request) {
 		return // the primary counts it
 	}
 	n.meter.CountRequest(req, bytes)
+	n.pacer.NoteRequest()
 	if s.ofGateway && n.level() >= ring.BusyLevel {
 		return
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/listing"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
@@ -76,6 +77,7 @@ type Node struct {
 	joins        *changer
 	receiver     *receiver
 	pacer        *pacer.Pacer
+	listings     *listing.Reader // nil: the store cannot list keys
 	budget       *budget.Budget
 	checker      *integrity.Checker
 	repairer     *integrity.Repairer
@@ -100,7 +102,6 @@ type Node struct {
 	halted  chan struct{} // closed: stop at once, like a crash
 
 	// Run shuts down in this order.
-	scans     atomic.Int64   // in progress
 	draining  atomic.Bool    // new requests are refused
 	closing   chan struct{}  // closed: batch streams accept no more frames, and end once all requests are answered
 	sessions  atomic.Int64   // batch streams that are open

@@ -18,19 +18,17 @@ import (
 )
 
 const (
-	maxScans      = 8       // at a time; each holds up to scanBytes and the store's own buffers
-	maxScanKeys   = 8192    // in an answer
-	scanBytes     = 4 << 20 // of keys and values in an answer
-	scanPatience  = 5 * time.Second
-	scanBusyAfter = 50 * time.Millisecond
+	maxScanKeys  = 8192    // in an answer
+	scanBytes    = 4 << 20 // of keys and values in an answer
+	maxListings  = 256     // that share a request
+	scanPatience = 5 * time.Second
 )
 
 // Scan serves a part of a listing. It reads first, and then asks the protocol whether this node is still the primary of
 // every partition. So no write can be missing that was acknowledged before the request: another primary could have
 // acknowledged it only after this node's leases had expired.
 func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
-	scanner, ok := n.cfg.Store.(store.Scanner)
-	if !ok {
+	if n.listings == nil {
 		return nil, kverr.ToGRPC(kverr.New(kverr.BadRequest, "this node's store cannot list keys"))
 	}
 	if err := n.checkCluster(ctx); err != nil {
@@ -41,14 +39,12 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	if n.draining.Load() {
 		return nil, kverr.ToGRPC(kverr.Retry(kverr.Unavailable, wire.RetryAfter, "this node is stopping"))
 	}
-	if c := callerOf(ctx); c != nil {
-		h, err := c.holder()
-		if err == nil {
-			err = h.List(nil, req.GetFrom(), req.GetTo())
-		}
-		if err != nil {
-			return nil, kverr.ToGRPC(err)
-		}
+	if len(req.GetListings()) > 0 {
+		resp, err := scanShared(ctx, n, req)
+		return resp, kverr.ToGRPC(err)
+	}
+	if err := mayList(ctx, req); err != nil {
+		return nil, kverr.ToGRPC(err)
 	}
 	partitions, err := n.scannedPartitions(req)
 	if err != nil {
@@ -57,19 +53,15 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	if req.GetPositions() {
 		return n.positions(ctx, req)
 	}
-	if n.scans.Add(1) > maxScans {
-		n.scans.Add(-1)
-		return nil, kverr.ToGRPC(kverr.Retry(kverr.Busy, scanBusyAfter, "this node has reached its limit of concurrent listings"))
-	}
-	defer n.scans.Add(-1)
-
 	at := n.cfg.Clock()
 	var found store.Scanned
 	var failure error
 	if req.GetFrozen() != 0 {
-		found, failure = n.frozen.Scan(partitions, req)
+		found, failure = n.listings.Costly(ctx, func(func() error) (store.Scanned, error) { return n.frozen.Scan(partitions, req) })
 	} else {
-		found, failure = scanner.Scan(partitions, rangeOf(ctx, req))
+		r := rangeOf(ctx, req)
+		r.FirstHash, r.LastHash = req.GetFirstHash(), req.GetLastHash()
+		found, failure = n.listings.Read(ctx, partitions, r)
 	}
 	if refusal, ok := errors.AsType[*kverr.Error](failure); ok {
 		return nil, kverr.ToGRPC(refusal)
@@ -96,6 +88,52 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		resp.Committed = committed
 	}
 	return resp, nil
+}
+
+// mayList returns an error unless the caller may list the range of req.
+func mayList(ctx context.Context, req listingRequest) error {
+	c := callerOf(ctx)
+	if c == nil {
+		return nil
+	}
+	h, err := c.holder()
+	if err != nil {
+		return err
+	}
+	return h.List(nil, req.GetFrom(), req.GetTo())
+}
+
+// scanShared is Scan for listings that share a request. It answers the cheap ones, with one check of the leases.
+func scanShared(ctx context.Context, n *Node, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
+	partitions, refusal := n.scannedPartitions(req)
+	if refusal != nil {
+		return nil, refusal
+	}
+	if len(req.GetListings()) > maxListings {
+		return nil, kverr.Newf(kverr.BadRequest, "%d listings in a request: send at most %d", len(req.GetListings()), maxListings)
+	}
+	answers := slices.Repeat([]*kringv1.ScanResponse{{Alone: true}}, len(req.GetListings()))
+	ranges, places := make([]store.ScanRange, 0, len(answers)), make([]int, 0, len(answers))
+	for i, l := range req.GetListings() {
+		if mayList(ctx, l) == nil {
+			ranges, places = append(ranges, rangeOf(ctx, l)), append(places, i)
+		}
+	}
+	at := n.cfg.Clock()
+	found, err := n.listings.Cheap(ctx, partitions, ranges, scanBytes)
+	if err != nil || !slices.ContainsFunc(found, func(f *store.Scanned) bool { return f != nil }) {
+		return &kringv1.ScanResponse{Listings: answers}, err
+	}
+	if refused, _, err := n.mayAnswer(ctx, req, at); err != nil || len(refused) > 0 {
+		return &kringv1.ScanResponse{Refused: refused}, err
+	}
+	for i, f := range found {
+		if f != nil {
+			answers[places[i]] = scanResponse(f, ranges[i].Values)
+			n.meter.CountScan(partitions, answers[places[i]])
+		}
+	}
+	return &kringv1.ScanResponse{Listings: answers}, nil
 }
 
 // leaveOut removes the keys of refused partitions from an answer. While a node hands over many partitions, it refuses some at any
@@ -131,10 +169,20 @@ func (n *Node) positions(ctx context.Context, req *kringv1.ScanRequest) (*kringv
 	return &kringv1.ScanResponse{Applied: applied}, nil
 }
 
-func rangeOf(ctx context.Context, req *kringv1.ScanRequest) store.ScanRange {
+// listingRequest is a ScanRequest, or one of its listings.
+type listingRequest interface {
+	GetFrom() []byte
+	GetTo() []byte
+	GetReverse() bool
+	GetValues() bool
+	GetCount() bool
+	GetLimit() uint32
+}
+
+func rangeOf(ctx context.Context, req listingRequest) store.ScanRange {
 	r := store.ScanRange{
 		From: req.GetFrom(), Reverse: req.GetReverse(), Values: req.GetValues(), Count: req.GetCount(),
-		FirstHash: req.GetFirstHash(), LastHash: req.GetLastHash(), Keys: maxScanKeys, Bytes: scanBytes, Done: ctx.Done(),
+		Keys: maxScanKeys, Bytes: scanBytes, Done: ctx.Done(),
 	}
 	if len(req.GetTo()) > 0 {
 		r.To = req.GetTo()

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/listing"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
@@ -39,6 +40,9 @@ func (n *Node) createSideJobs() {
 		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
 		HasTokens: func() bool { return n.access.Load().Version() != 0 },
 	})
+	if scanner, ok := n.cfg.Store.(store.Scanner); ok {
+		n.listings = listing.New(h, scanner)
+	}
 	n.frozen = &frozen.States{Store: n.cfg.Store, MaxKeys: maxScanKeys, MaxBytes: scanBytes}
 	connectFence(&n.fence, n.engine, n.checkCluster)
 }

@@ -59,6 +59,13 @@ func (c *valueCache) init(bytes int64) {
 	})
 }
 
+// limit changes the size of the cache.
+func (c *valueCache) limit(bytes int64) {
+	if c.cache != nil {
+		c.cache.SetMaximum(uint64(bytes))
+	}
+}
+
 func weigh(k valueKey, v Value) uint32 {
 	bytes := valueEntryBytes + len(k.key) + len(v.Value) + len(v.Attributes.ContentType) + len(v.Attributes.ContentEncoding)
 	for _, pair := range v.Attributes.Metadata {

@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/rangeindex"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
@@ -71,6 +72,7 @@ type disk struct {
 	reclaimer reclaimer
 	collector collector
 	pruner    pruner
+	indexer   indexer
 	ingester  ingester
 	files     valueFiles
 	sizes     valueSizes
@@ -88,6 +90,7 @@ type disk struct {
 	scratch      sync.Pool // of *[]byte
 	cache        valueCache
 	staged       staged
+	index        *rangeindex.Index
 	expiries     map[ring.PartitionID]*expiryIndex // guarded by staged.flushing
 	answerFloors answerFloors
 
@@ -177,6 +180,7 @@ func newDisk(dir string, options Options) *disk {
 	d.manifest.fs, d.manifest.dir = d.options.FS, d.dataDir()
 	d.flushBytes = halfToWhole(d.options.FlushBytes)
 	d.cache.init(d.options.ValueCacheBytes)
+	d.initIndex()
 	return d
 }
 
@@ -344,6 +348,7 @@ func (d *disk) start() {
 	d.reclaimer.run(d.log, d.reclaimer.loop)
 	d.collector.run(d.log, d.collector.loop)
 	d.pruner.run(d.log, d.pruner.loop)
+	d.indexer.run(d.log, d.indexer.loop)
 }
 
 func (d *disk) reportSynced(position uint64, err error) {
@@ -405,6 +410,7 @@ func (d *disk) Close() (err error) {
 		}()
 	}
 	d.background.closing.Store(true)
+	d.indexer.close()
 	d.pruner.close()
 	d.collector.close()
 	d.reclaimer.close()

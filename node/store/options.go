@@ -61,7 +61,7 @@ type Options struct {
 	// CacheBytes is the size of Pebble's block cache.
 	CacheBytes int64
 	// ValueCacheBytes is the size of the cache of read values, which exists beside the block cache; negative: none. A
-	// read of a cached value takes a tenth of the time of a read from Pebble.
+	// read of a cached value takes a tenth of the time of a read from Pebble. The index of listings takes up to half of it.
 	ValueCacheBytes int64
 	// MemTableBytes is the size of a Pebble memtable. Up to four exist at a time.
 	MemTableBytes int64

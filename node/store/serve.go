@@ -134,6 +134,7 @@ func (d *disk) Apply(batch []Applied) error {
 		}
 	}
 	d.noteApplied(batch, origins)
+	d.Pacer().NoteRequest()
 	return nil
 }
 

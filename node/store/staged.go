@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/rangeindex"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -25,7 +26,7 @@ import (
 //     it is removed here.
 //   - To flush a partition, its data is first set aside, where reads still find it. So applies continue meanwhile.
 //   - Snapshots and audits read Pebble in key order. They first flush the partition's staged data, the last of it while
-//     no apply is in progress (holdApplies).
+//     no apply is in progress (holdApplies). Listings read the staged data in place (scan_open.go).
 //   - A flush of the store (flush.go) first notes how far each partition is applied. Then it flushes all staged data,
 //     and only then does it write the M records. The deletion of old generations comes last.
 //   - A value's record in the index of expiries goes to Pebble together with the value (expiry.go).
@@ -36,9 +37,10 @@ type staged struct {
 	flushing   sync.Mutex // held while a partition is flushed, so that Pebble gets the newest value of a key last
 	mu         sync.RWMutex
 	partitions []stagedPartition
-	chunk      []byte // free part of the newest chunk
-	key        []byte // scratch
-	bytes      int64  // approximate size of what was added since the last flush began
+	chunk      []byte            // free part of the newest chunk
+	key        []byte            // scratch
+	bytes      int64             // approximate size of what was added since the last flush began
+	index      *rangeindex.Index // learns of every key that is put (scan_index.go)
 }
 
 type stagedPartition struct {
@@ -120,7 +122,9 @@ func (s *staged) putChange(id ring.PartitionID, generation uint32, e *entry.Entr
 	} else {
 		b = appendValue(append(s.alloc(len(e.Key)+headBytes(e)+len(e.Value)+crcBytes), e.Key...), s.key, e)
 	}
-	p.values[unsafe.String(unsafe.SliceData(b), len(e.Key))] = b[len(e.Key):]
+	key := unsafe.String(unsafe.SliceData(b), len(e.Key))
+	s.index.Add(id, key)
+	p.values[key] = b[len(e.Key):]
 }
 
 // alloc returns room for n bytes in a chunk that many values share. A chunk is freed as a whole.

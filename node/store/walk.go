@@ -22,11 +22,11 @@ func (d *disk) Walk(p ring.PartitionID, from []byte, visit func(key []byte, v *V
 		return err
 	}
 	defer d.open.RUnlock()
-	view, prefixes, err := d.view([]ring.PartitionID{p})
+	view, prefix, err := d.view(p)
 	if err != nil {
 		return err
 	}
-	if err := firstError(view.check(walkView(view, prefixes[0], from, visit)), diskio.DataError(view.Close())); err != nil {
+	if err := firstError(view.check(walkView(view, prefix, from, visit)), diskio.DataError(view.Close())); err != nil {
 		return d.distrust(fmt.Errorf("partition %d: %w", p, err))
 	}
 	return nil

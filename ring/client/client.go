@@ -28,6 +28,7 @@ type Client struct {
 	refresher    *refresher
 	pool         *pool
 	preferred    preferredCache
+	scanRoutes   atomic.Pointer[scanRoutes]
 	committed    committed // by partition; made by Open
 	waiting      *waiting
 	contended    contendedKeys

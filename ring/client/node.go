@@ -91,13 +91,20 @@ func (n *node) do(ctx context.Context, w *waiter) {
 
 // start runs s until close.
 func (n *node) start(s *batchStream) {
+	if !n.spawn(func() { s.run(n.ctx) }) {
+		s.refuse(errMoved)
+	}
+}
+
+// spawn runs f in a goroutine for which close waits. It returns false if the node is closed.
+func (n *node) spawn(f func()) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.ctx.Err() != nil {
-		s.refuse(errMoved)
-		return
+		return false
 	}
-	n.running.Go(func() { s.run(n.ctx) })
+	n.running.Go(f)
+	return true
 }
 
 // withdraw withdraws requests that wait here for partitions for which t names another primary; see

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,6 +62,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 			}
 			s.frozen, s.keys, s.reverse = r.Frozen, r.Keys, false
 		}
+		s.left = r.Limit
 		if r.Limit == 0 || r.Limit > scanKeys {
 			defer s.readAhead(ctx)()
 		}
@@ -103,8 +105,11 @@ type scan struct {
 	last     []byte // the last key that was returned; nil: none
 	reverse  bool
 	values   bool
-	limit    uint32
-	frozen   uint64 // see Range.Frozen
+	limit    uint32     // keys of one answer
+	left     int        // keys that the caller still wants; 0: all
+	placed   bool       // the scan has had sources
+	queue    *scanQueue // takes the next requests; nil: they go alone
+	frozen   uint64     // see Range.Frozen
 	keys     [][]byte
 	counts   bool          // only count keys
 	count    atomic.Uint64 // of the partitions that have answered
@@ -122,7 +127,8 @@ type scan struct {
 // scanSource is what one node has returned of its partitions.
 type scanSource struct {
 	node       *node
-	partitions []*kringv1.ScanRequest_Partition
+	partitions []*kringv1.ScanRequest_Partition // never modified
+	asked      bool
 	items      []*kringv1.ScanResponse_Item
 	done       bool          // there are no keys after items
 	next       chan scanPart // gets the keys after items; nil: they are not being read
@@ -162,9 +168,7 @@ func newScan(c *Client, r *Range) *scan {
 	if id, ok := r.onePartition(partitions); ok {
 		s.loose = []ring.PartitionID{id}
 	} else {
-		for id := range partitions {
-			s.loose = append(s.loose, ring.PartitionID(id))
-		}
+		s.loose = partitionIDs()[:partitions:partitions]
 	}
 	s.limit = scanKeys
 	if r.Limit > 0 {
@@ -210,7 +214,7 @@ func (s *scan) next(ctx context.Context) (*kringv1.ScanResponse_Item, error) {
 	}
 	item := first.items[0]
 	first.items = first.items[1:]
-	s.last = item.GetKey()
+	s.last, s.left = item.GetKey(), max(s.left-1, 0)
 	return item, nil
 }
 
@@ -278,41 +282,42 @@ func (s *scan) fill(ctx context.Context) error {
 // place gives each loose partition to its primary. It returns an error if one has no known primary.
 func (s *scan) place() (failure *kverr.Error) {
 	t := s.client.cachedRing.Table()
-	sources := map[*node]*scanSource{}
-	var left []ring.PartitionID
-	for _, id := range s.loose {
-		p := &t.Partitions[id]
-		m := t.Member(p.Primary.Node)
-		if m == nil {
-			failure = kverr.Newf(kverr.Unavailable, "the address of node %s is not known yet", p.Primary.Node)
-			left = append(left, id)
-			continue
+	var routes []scanRoute
+	if len(s.loose) == len(t.Partitions) {
+		all := s.client.routesOfAll(t)
+		routes = all.routes
+		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil {
+			s.queue = &all.queue
 		}
-		n, err := s.client.pool.node(m)
-		if err != nil {
-			failure = err
-			left = append(left, id)
-			continue
-		}
-		src := sources[n]
-		if src == nil {
-			src = &scanSource{node: n}
-			sources[n] = src
-			s.sources = append(s.sources, src)
-		}
-		src.partitions = append(src.partitions, &kringv1.ScanRequest_Partition{Id: uint32(id), Epoch: uint64(p.Epoch)})
+	} else {
+		routes = routesOf(t, s.loose)
 	}
-	s.loose = left
+	s.loose, s.placed = nil, true
+	for _, r := range routes {
+		n, err := s.client.primaryOf(t, &r)
+		if err != nil {
+			failure, s.queue = err, nil
+			for _, p := range r.partitions {
+				s.loose = append(s.loose, ring.PartitionID(p.GetId()))
+			}
+			continue
+		}
+		s.sources = append(s.sources, &scanSource{node: n, partitions: r.partitions})
+	}
 	return failure
 }
 
 // read asks all hungry sources at the same time. The partitions that fail become loose.
 func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 	hungry := s.hungry()
-	parts := make([]scanPart, len(hungry))
+	parts, alone := s.askShared(ctx, hungry)
 	var reads sync.WaitGroup
-	for i, src := range hungry {
-		reads.Go(func() { parts[i] = s.ask(ctx, src) })
+	for n, i := range alone {
+		if n == len(alone)-1 {
+			parts[i] = s.ask(ctx, hungry[i])
+		} else {
+			reads.Go(func() { parts[i] = s.ask(ctx, hungry[i]) })
+		}
 	}
 	reads.Wait()
 	for i, src := range hungry {
@@ -324,6 +329,58 @@ func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 	}
 	s.sources = withoutEnded(s.sources)
 	return failure
+}
+
+// askShared asks the sources together with other listings, if the scan has a queue. alone has the indexes of the sources that are left
+// to ask.
+func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []scanPart, alone []int) {
+	var group *scanGroup
+	var index int
+	if s.queue != nil {
+		listings := make([]*kringv1.ScanRequest_Listing, len(sources))
+		for i, src := range sources {
+			listings[i] = s.listing(s.last, s.nextLimit(src))
+		}
+		group, index = s.queue.join(sources, listings)
+		s.queue = nil
+	}
+	parts = make([]scanPart, len(sources))
+	for i, src := range sources {
+		if group == nil {
+			alone = append(alone, i)
+			continue
+		}
+		r := &group.requests[i]
+		if !r.await(ctx, group) {
+			parts[i].err = contextError(ctx)
+		} else if resp := r.answer(index); resp != nil {
+			parts[i] = s.partOf(src, resp)
+		} else if parts[i].err = r.err; r.err == nil {
+			alone = append(alone, i)
+		}
+	}
+	return parts, alone
+}
+
+// share returns how many of the wanted keys a source is likely to have at most: its part by the hash, plus two standard deviations.
+func (s *scan) share(src *scanSource) int {
+	if s.left == 0 {
+		return math.MaxInt
+	}
+	part := float64(len(src.partitions)) / float64(len(s.client.cachedRing.Table().Partitions))
+	if len(s.sources) == 1 {
+		part = 1
+	}
+	mean := float64(min(s.left, math.MaxInt32)) * part
+	return min(int(mean+2*math.Sqrt(mean*(1-part)))+1, s.left)
+}
+
+// nextLimit returns how many keys to ask a hungry source for. If its share was too few, hash tags may have given it all keys.
+func (s *scan) nextLimit(src *scanSource) int {
+	if src.asked && s.left > 0 {
+		return s.left
+	}
+	return s.share(src)
 }
 
 func withoutEnded(sources []*scanSource) []*scanSource {
@@ -342,8 +399,7 @@ func (s *scan) ask(ctx context.Context, src *scanSource) scanPart {
 	next := src.next
 	src.next = nil
 	if next == nil {
-		from, to := s.after(s.last)
-		return s.request(ctx, *src, from, to)
+		return s.request(ctx, src, s.listing(s.last, s.nextLimit(src)))
 	}
 	select {
 	case part := <-next:
@@ -366,36 +422,55 @@ func (s *scan) take(src *scanSource, part *scanPart) {
 		}
 		src.partitions = kept
 	}
-	src.items, src.done = part.items, !part.more
-	if s.ahead != nil && part.more && len(part.items) > 0 {
-		from, to := s.after(part.items[len(part.items)-1].GetKey())
+	src.items, src.done, src.asked = part.items, !part.more, true
+	if lacking := s.share(src) - len(part.items); s.ahead != nil && part.more && len(part.items) > 0 && lacking > 0 {
+		l := s.listing(part.items[len(part.items)-1].GetKey(), lacking)
 		next, asked := make(chan scanPart, 1), *src
 		src.next = next
-		s.reads.Go(func() { next <- s.request(s.ahead, asked, from, to) })
+		s.reads.Go(func() { next <- s.request(s.ahead, &asked, l) })
 	}
 }
 
-// request asks a source's node for keys from from up to to.
-func (s *scan) request(ctx context.Context, src scanSource, from, to []byte) scanPart {
-	// A node that hangs must leave time to ask the one that takes over.
-	patience := s.client.cfg.Timeout / 2
+// listing returns the listing of up to limit keys after the key last.
+func (s *scan) listing(last []byte, limit int) *kringv1.ScanRequest_Listing {
+	from, to := s.after(last)
+	return &kringv1.ScanRequest_Listing{
+		From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: uint32(min(limit, int(s.limit))), Count: s.counts,
+	}
+}
+
+// request sends a listing to a source's node, in a request of its own.
+func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequest_Listing) scanPart {
+	patience := s.client.scanPatience()
 	if deadline, ok := ctx.Deadline(); s.counts && ok {
 		patience = time.Until(deadline)
 	}
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	req := &kringv1.ScanRequest{
-		Partitions: src.partitions, From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: s.limit, Count: s.counts,
+		Partitions: src.partitions, From: l.From, To: l.To, Reverse: l.Reverse, Values: l.Values, Limit: l.Limit, Count: l.Count,
 		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil, Positions: s.applied != nil,
 		Frozen: s.frozen, Keys: s.keys, Partial: true,
 	}
 	resp, err := src.node.client.Scan(ctx, req)
 	if err != nil {
-		if status.Code(err) == codes.Unimplemented {
-			return scanPart{err: kverr.Newf(kverr.BadRequest, "node %s runs an older build, which cannot list keys: upgrade it", src.node.id)}
-		}
-		return scanPart{err: nodeError(err)}
+		return scanPart{err: scanError(src.node, err)}
 	}
+	return s.partOf(src, resp)
+}
+
+// scanPatience returns how long a listing waits for one node. A node that hangs must leave time to ask the one that takes over.
+func (c *Client) scanPatience() time.Duration { return c.cfg.Timeout / 2 }
+
+func scanError(n *node, err error) *kverr.Error {
+	if status.Code(err) == codes.Unimplemented {
+		return kverr.Newf(kverr.BadRequest, "node %s runs an older build, which cannot list keys: upgrade it", n.id)
+	}
+	return nodeError(err)
+}
+
+// partOf interprets the answer of a source's node.
+func (s *scan) partOf(src *scanSource, resp *kringv1.ScanResponse) scanPart {
 	part := scanPart{items: resp.GetItems(), more: resp.GetMore()}
 	if refused := resp.GetRefused(); len(refused) > 0 {
 		a := refused[0].GetAnswer()

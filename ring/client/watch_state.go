@@ -151,7 +151,7 @@ func (w *watchRun) skipped() (partitions []ring.PartitionID) {
 
 // skip leaves partitions out of a scan that has not begun. They must be in order.
 func (s *scan) skip(partitions []ring.PartitionID) {
-	s.loose = slices.DeleteFunc(s.loose, func(id ring.PartitionID) bool {
+	s.loose = slices.DeleteFunc(slices.Clone(s.loose), func(id ring.PartitionID) bool {
 		_, found := slices.BinarySearch(partitions, id)
 		return found
 	})

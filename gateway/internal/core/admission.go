@@ -23,18 +23,20 @@ var ErrOverload = kverr.Retry(kverr.Busy, time.Second, "the cluster is overloade
 var errNoTurn = kverr.Retry(kverr.Busy, time.Second, "the request has spent its time waiting behind others: nothing was done; try again later")
 
 // Admission decides when the requests of all doors reach the cluster. Reads and writes have a gate each, because a slow
-// disk or a failover can hold up all writes and no read. It also reports the queues of the budgets.
+// disk or a failover can hold up all writes and no read. Listings have a third one, because nodes pause them for the sake of the
+// others. Admission also reports the queues of the budgets.
 type Admission struct {
 	reads, writes *admission.Gate
+	listings      *admission.Gate
 	requests      *Budget
 	stats         map[string]func() admission.Stats // of all queues, by their kind in the metrics
 	report        admission.Report
 }
 
 func newAdmission(c *Core) *Admission {
-	a := &Admission{reads: admission.NewGate(), writes: admission.NewGate(), requests: c.Requests}
+	a := &Admission{reads: admission.NewGate(), writes: admission.NewGate(), listings: admission.NewGate(), requests: c.Requests}
 	a.stats = map[string]func() admission.Stats{
-		"read": a.reads.Stats, "write": a.writes.Stats,
+		"read": a.reads.Stats, "write": a.writes.Stats, "listing": a.listings.Stats,
 		"request": c.Requests.Stats, "body": c.Bodies.Stats, "answer": c.Answers.Stats, "connection": c.Connections.Stats,
 	}
 	return a
@@ -61,6 +63,12 @@ func (a *Admission) Enter(ctx context.Context, writes bool, r admission.Request)
 	return ticket, explainRefusal(err, errNoTurn)
 }
 
+// EnterListing is Enter for a listing or a count.
+func (a *Admission) EnterListing(ctx context.Context, r admission.Request) (admission.Ticket, error) {
+	ticket, err := a.listings.Enter(ctx, r)
+	return ticket, explainRefusal(err, errNoTurn)
+}
+
 // explainRefusal returns the error for a client. late is that of a request whose time is over.
 func explainRefusal(err, late error) error {
 	switch {
@@ -81,12 +89,13 @@ func (a *Admission) NoteRead(from net.Conn) {
 		age := socket.Age(socket.Of(from))
 		a.reads.NoteLag(age)
 		a.writes.NoteLag(age)
+		a.listings.NoteLag(age)
 	}
 }
 
 // Crowded reports whether any request waits for its turn.
 func (a *Admission) Crowded() bool {
-	return a.reads.Stats().Waiting+a.writes.Stats().Waiting+a.requests.Stats().Waiting > 0
+	return a.reads.Stats().Waiting+a.writes.Stats().Waiting+a.listings.Stats().Waiting+a.requests.Stats().Waiting > 0
 }
 
 // Floods reports whether Refuses may be true for any caller. It costs almost nothing.
@@ -137,4 +146,5 @@ func (a *Admission) Collect(out chan<- prometheus.Metric) {
 	}
 	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.reads.Limit()), "read")
 	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.writes.Limit()), "write")
+	out <- prometheus.MustNewConstMetric(limitDesc, prometheus.GaugeValue, float64(a.listings.Limit()), "listing")
 }

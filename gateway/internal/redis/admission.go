@@ -117,8 +117,16 @@ func (c *conn) enter(tasks []*task, keys, bytes int) (err error) {
 		return err
 	}
 	r.Cost = admission.Cost(keys, bytes)
-	c.ticket, err = c.Admission.Enter(c.ctx, slices.ContainsFunc(tasks, func(t *task) bool { return t.writes }), r)
+	if writes := slices.ContainsFunc(tasks, func(t *task) bool { return t.writes }); writes || !slices.ContainsFunc(tasks, (*task).lists) {
+		c.ticket, err = c.Admission.Enter(c.ctx, writes, r)
+	} else {
+		c.ticket, err = c.Admission.EnterListing(c.ctx, r)
+	}
 	return err
+}
+
+func (t *task) lists() bool {
+	return slices.ContainsFunc(t.steps, func(s step) bool { return s.verb != nil && s.traits&listing != 0 })
 }
 
 func (c *conn) leave() {

@@ -74,7 +74,7 @@ func (srv *Server) listKeys(x *exchange.Exchange, r *http.Request) error {
 	if timeout == 0 {
 		timeout = listTimeout
 	}
-	ctx, cancel, err := x.Enter(timeout, listCost)
+	ctx, cancel, err := x.EnterListing(timeout, listCost)
 	if err != nil {
 		return err
 	}
@@ -166,31 +166,35 @@ func (srv *Server) sendPage(ctx context.Context, x *exchange.Exchange, l *listin
 			return err
 		}
 	}
-	page := api.Keys{Keys: []api.Key{}}
+	page := newPageText()
+	defer page.release()
 	l.Limit = l.page + 1 // the one more says whether there is a next page
 	var last []byte
-	size := 0
+	size, cursor := 0, ""
 	for item, err := range srv.keys.Scan(ctx, l.Range) {
 		if err != nil {
 			return err
 		}
-		if len(page.Keys) == l.page || size >= maxPageBytes {
-			page.Next = l.cursor(last)
+		if page.keys == l.page || size >= maxPageBytes {
+			cursor = l.cursor(last)
 			break
 		}
-		page.Keys = append(page.Keys, viewKey(&item, l.Values))
+		if err := page.add(&item, l.Values); err != nil {
+			return err
+		}
 		size += len(item.Key) + len(item.Value)
 		last = item.Key
 	}
 	if l.Values {
-		srv.pages.learn(len(page.Keys), size)
+		srv.pages.learn(page.keys, size)
 	}
-	if page.Next != "" {
+	if cursor != "" {
 		next := x.Request.URL.Query()
-		next.Set("cursor", page.Next)
+		next.Set("cursor", cursor)
 		x.Header()["Link"] = []string{"<" + api.KeysPath + "?" + next.Encode() + `>; rel="next"`}
 	}
-	return x.SendJSON(&page)
+	x.AnswerAs(http.StatusOK, "application/json", page.end(cursor))
+	return nil
 }
 
 func (srv *Server) sendCount(ctx context.Context, x *exchange.Exchange, l *listing) error {

@@ -14,7 +14,10 @@ const (
 	Collection               // counts and rewrites value files; urgent on a low disk
 	LogFile                  // fills the next file of the log with zeros; urgent if the log waits for it
 	Survey                   // measures the sizes of partitions; never urgent
-	Usage                    // serves "kring du"; never urgent
+	Usage                    // serves "kring du"; urgent on an idle node
+	Listing                  // serves a costly listing or count; urgent on an idle node; the node sets its share by its processors
+	SmallListing             // the same for those that take one turn
+	Indexing                 // reads keys for the range index; urgent on an idle node
 )
 
 const ms, us = time.Millisecond, time.Microsecond
@@ -34,7 +37,12 @@ var jobs = [...]rule{
 	LogFile:    {usual: part{1. / 2, 10 * ms}},
 	Survey:     {turn: 200 * us, usual: part{1. / 10, ms}, besideMoves: nearlyStopped},
 	// With a quarter, three nodes on two cores more than doubled the clients' p99. With a tenth, an estimate was wrong by 17%.
-	Usage: {turn: 200 * us, usual: part{1. / 7, 1600 * us}},
+	Usage:   {turn: 200 * us, usual: part{1. / 7, 1600 * us}},
+	Listing: {turn: 500 * us, usual: part{counted: 4 * ms}},
+	// A burst of small listings does not pause.
+	SmallListing: {usual: part{counted: 4 * ms}, madeUp: 20 * ms},
+	// The index saves more time than it takes.
+	Indexing: {turn: ms, usual: part{1. / 3, 2 * ms}},
 }
 
 // nearlyStopped makes each pause last longestPause.

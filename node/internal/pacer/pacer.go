@@ -43,6 +43,8 @@ type Pacer struct {
 	cores float64 // at most 1
 	moved time.Time
 	lanes [len(jobs)]lane
+
+	requests requests
 }
 
 type lane struct {

@@ -59,7 +59,7 @@ func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kr
 	var lacking []uint32
 	req.Partitions, lacking = s.inSyncAmong(req.GetPartitions())
 
-	from := &source{Sizer: sizer, ctx: ctx, server: s, allowed: allowed, work: s.Pacer.Begin(pacer.Usage, nil)}
+	from := &source{Sizer: sizer, ctx: ctx, server: s, allowed: allowed, work: s.Pacer.Begin(pacer.Usage, s.Pacer.UrgentIfIdle)}
 	resp, err := keyusage.Measure(from, req, count, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	if err != nil {
 		return nil, wire.StoreError(err)

@@ -939,7 +939,10 @@ type ScanRequest struct {
 	Frozen uint64   `protobuf:"fixed64,13,opt,name=frozen,proto3" json:"frozen,omitempty"`
 	Keys   [][]byte `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`
 	// If some partitions are refused, return the keys of the others. Not with count or positions. Older releases ignore it.
-	Partial       bool `protobuf:"varint,15,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial bool `protobuf:"varint,15,opt,name=partial,proto3" json:"partial,omitempty"`
+	// Listings that share this request's partitions and timeout_millis, and replace its other fields. Older releases ignore them,
+	// and answer without ScanResponse.listings.
+	Listings      []*ScanRequest_Listing `protobuf:"bytes,16,rep,name=listings,proto3" json:"listings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1079,6 +1082,13 @@ func (x *ScanRequest) GetPartial() bool {
 	return false
 }
 
+func (x *ScanRequest) GetListings() []*ScanRequest_Listing {
+	if x != nil {
+		return x.Listings
+	}
+	return nil
+}
+
 type ScanResponse struct {
 	state         protoimpl.MessageState  `protogen:"open.v1"`
 	Items         []*ScanResponse_Item    `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty"`
@@ -1088,6 +1098,8 @@ type ScanResponse struct {
 	Committed     []uint64                `protobuf:"varint,5,rep,packed,name=committed,proto3" json:"committed,omitempty"` // the commit point of each of ScanRequest.partitions, in their order
 	Applied       []uint64                `protobuf:"varint,6,rep,packed,name=applied,proto3" json:"applied,omitempty"`     // with ScanRequest.positions: the seq of the last applied entry of each partition
 	Partial       bool                    `protobuf:"varint,7,opt,name=partial,proto3" json:"partial,omitempty"`            // the other fields are valid for the partitions that are not refused; items may be empty despite more
+	Listings      []*ScanResponse         `protobuf:"bytes,8,rep,name=listings,proto3" json:"listings,omitempty"`           // the answers to ScanRequest.listings, in their order
+	Alone         bool                    `protobuf:"varint,9,opt,name=alone,proto3" json:"alone,omitempty"`                // in one of listings: nothing else is set, because the listing is costly or has failed; send it in a request of its own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1167,6 +1179,20 @@ func (x *ScanResponse) GetApplied() []uint64 {
 func (x *ScanResponse) GetPartial() bool {
 	if x != nil {
 		return x.Partial
+	}
+	return false
+}
+
+func (x *ScanResponse) GetListings() []*ScanResponse {
+	if x != nil {
+		return x.Listings
+	}
+	return nil
+}
+
+func (x *ScanResponse) GetAlone() bool {
+	if x != nil {
+		return x.Alone
 	}
 	return false
 }
@@ -1681,6 +1707,91 @@ func (x *CountCopiesResponse_Copy) GetStoreId() uint64 {
 	return 0
 }
 
+// The fields mean the same as those of ScanRequest.
+type ScanRequest_Listing struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          []byte                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            []byte                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	Reverse       bool                   `protobuf:"varint,3,opt,name=reverse,proto3" json:"reverse,omitempty"`
+	Values        bool                   `protobuf:"varint,4,opt,name=values,proto3" json:"values,omitempty"`
+	Count         bool                   `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
+	Limit         uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScanRequest_Listing) Reset() {
+	*x = ScanRequest_Listing{}
+	mi := &file_kring_v1_data_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanRequest_Listing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanRequest_Listing) ProtoMessage() {}
+
+func (x *ScanRequest_Listing) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_data_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanRequest_Listing.ProtoReflect.Descriptor instead.
+func (*ScanRequest_Listing) Descriptor() ([]byte, []int) {
+	return file_kring_v1_data_proto_rawDescGZIP(), []int{8, 0}
+}
+
+func (x *ScanRequest_Listing) GetFrom() []byte {
+	if x != nil {
+		return x.From
+	}
+	return nil
+}
+
+func (x *ScanRequest_Listing) GetTo() []byte {
+	if x != nil {
+		return x.To
+	}
+	return nil
+}
+
+func (x *ScanRequest_Listing) GetReverse() bool {
+	if x != nil {
+		return x.Reverse
+	}
+	return false
+}
+
+func (x *ScanRequest_Listing) GetValues() bool {
+	if x != nil {
+		return x.Values
+	}
+	return false
+}
+
+func (x *ScanRequest_Listing) GetCount() bool {
+	if x != nil {
+		return x.Count
+	}
+	return false
+}
+
+func (x *ScanRequest_Listing) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type ScanRequest_Partition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1691,7 +1802,7 @@ type ScanRequest_Partition struct {
 
 func (x *ScanRequest_Partition) Reset() {
 	*x = ScanRequest_Partition{}
-	mi := &file_kring_v1_data_proto_msgTypes[18]
+	mi := &file_kring_v1_data_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1814,7 @@ func (x *ScanRequest_Partition) String() string {
 func (*ScanRequest_Partition) ProtoMessage() {}
 
 func (x *ScanRequest_Partition) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[18]
+	mi := &file_kring_v1_data_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1827,7 @@ func (x *ScanRequest_Partition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest_Partition.ProtoReflect.Descriptor instead.
 func (*ScanRequest_Partition) Descriptor() ([]byte, []int) {
-	return file_kring_v1_data_proto_rawDescGZIP(), []int{8, 0}
+	return file_kring_v1_data_proto_rawDescGZIP(), []int{8, 1}
 }
 
 func (x *ScanRequest_Partition) GetId() uint32 {
@@ -1746,7 +1857,7 @@ type ScanResponse_Item struct {
 
 func (x *ScanResponse_Item) Reset() {
 	*x = ScanResponse_Item{}
-	mi := &file_kring_v1_data_proto_msgTypes[19]
+	mi := &file_kring_v1_data_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1869,7 @@ func (x *ScanResponse_Item) String() string {
 func (*ScanResponse_Item) ProtoMessage() {}
 
 func (x *ScanResponse_Item) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[19]
+	mi := &file_kring_v1_data_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1819,7 +1930,7 @@ type ScanResponse_Refusal struct {
 
 func (x *ScanResponse_Refusal) Reset() {
 	*x = ScanResponse_Refusal{}
-	mi := &file_kring_v1_data_proto_msgTypes[20]
+	mi := &file_kring_v1_data_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1831,7 +1942,7 @@ func (x *ScanResponse_Refusal) String() string {
 func (*ScanResponse_Refusal) ProtoMessage() {}
 
 func (x *ScanResponse_Refusal) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[20]
+	mi := &file_kring_v1_data_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1874,7 +1985,7 @@ type GetBusyResponse_Busy struct {
 
 func (x *GetBusyResponse_Busy) Reset() {
 	*x = GetBusyResponse_Busy{}
-	mi := &file_kring_v1_data_proto_msgTypes[21]
+	mi := &file_kring_v1_data_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +1997,7 @@ func (x *GetBusyResponse_Busy) String() string {
 func (*GetBusyResponse_Busy) ProtoMessage() {}
 
 func (x *GetBusyResponse_Busy) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[21]
+	mi := &file_kring_v1_data_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2059,7 @@ type GetBusyResponse_Gateway struct {
 
 func (x *GetBusyResponse_Gateway) Reset() {
 	*x = GetBusyResponse_Gateway{}
-	mi := &file_kring_v1_data_proto_msgTypes[22]
+	mi := &file_kring_v1_data_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1960,7 +2071,7 @@ func (x *GetBusyResponse_Gateway) String() string {
 func (*GetBusyResponse_Gateway) ProtoMessage() {}
 
 func (x *GetBusyResponse_Gateway) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_data_proto_msgTypes[22]
+	mi := &file_kring_v1_data_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2230,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xf1\x03\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xba\x05\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -2139,10 +2250,18 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\tpositions\x18\f \x01(\bR\tpositions\x12\x16\n" +
 	"\x06frozen\x18\r \x01(\x06R\x06frozen\x12\x12\n" +
 	"\x04keys\x18\x0e \x03(\fR\x04keys\x12\x18\n" +
-	"\apartial\x18\x0f \x01(\bR\apartial\x1a1\n" +
+	"\apartial\x18\x0f \x01(\bR\apartial\x129\n" +
+	"\blistings\x18\x10 \x03(\v2\x1d.kring.v1.ScanRequest.ListingR\blistings\x1a\x8b\x01\n" +
+	"\aListing\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\fR\x02to\x12\x18\n" +
+	"\areverse\x18\x03 \x01(\bR\areverse\x12\x16\n" +
+	"\x06values\x18\x04 \x01(\bR\x06values\x12\x14\n" +
+	"\x05count\x18\x05 \x01(\bR\x05count\x12\x14\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limit\x1a1\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xee\x03\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xb8\x04\n" +
 	"\fScanResponse\x121\n" +
 	"\x05items\x18\x01 \x03(\v2\x1b.kring.v1.ScanResponse.ItemR\x05items\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x14\n" +
@@ -2150,7 +2269,9 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\arefused\x18\x04 \x03(\v2\x1e.kring.v1.ScanResponse.RefusalR\arefused\x12\x1c\n" +
 	"\tcommitted\x18\x05 \x03(\x04R\tcommitted\x12\x18\n" +
 	"\aapplied\x18\x06 \x03(\x04R\aapplied\x12\x18\n" +
-	"\apartial\x18\a \x01(\bR\apartial\x1a\x9f\x01\n" +
+	"\apartial\x18\a \x01(\bR\apartial\x122\n" +
+	"\blistings\x18\b \x03(\v2\x16.kring.v1.ScanResponseR\blistings\x12\x14\n" +
+	"\x05alone\x18\t \x01(\bR\x05alone\x1a\x9f\x01\n" +
 	"\x04Item\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1f\n" +
@@ -2225,7 +2346,7 @@ func file_kring_v1_data_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_data_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_kring_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_kring_v1_data_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_kring_v1_data_proto_goTypes = []any{
 	(Op)(0),                          // 0: kring.v1.Op
 	(NearRefusal)(0),                 // 1: kring.v1.NearRefusal
@@ -2247,13 +2368,14 @@ var file_kring_v1_data_proto_goTypes = []any{
 	nil,                              // 17: kring.v1.Attributes.MetadataEntry
 	(*Response_State)(nil),           // 18: kring.v1.Response.State
 	(*CountCopiesResponse_Copy)(nil), // 19: kring.v1.CountCopiesResponse.Copy
-	(*ScanRequest_Partition)(nil),    // 20: kring.v1.ScanRequest.Partition
-	(*ScanResponse_Item)(nil),        // 21: kring.v1.ScanResponse.Item
-	(*ScanResponse_Refusal)(nil),     // 22: kring.v1.ScanResponse.Refusal
-	(*GetBusyResponse_Busy)(nil),     // 23: kring.v1.GetBusyResponse.Busy
-	(*GetBusyResponse_Gateway)(nil),  // 24: kring.v1.GetBusyResponse.Gateway
-	(ErrorCode)(0),                   // 25: kring.v1.ErrorCode
-	(*Partition)(nil),                // 26: kring.v1.Partition
+	(*ScanRequest_Listing)(nil),      // 20: kring.v1.ScanRequest.Listing
+	(*ScanRequest_Partition)(nil),    // 21: kring.v1.ScanRequest.Partition
+	(*ScanResponse_Item)(nil),        // 22: kring.v1.ScanResponse.Item
+	(*ScanResponse_Refusal)(nil),     // 23: kring.v1.ScanResponse.Refusal
+	(*GetBusyResponse_Busy)(nil),     // 24: kring.v1.GetBusyResponse.Busy
+	(*GetBusyResponse_Gateway)(nil),  // 25: kring.v1.GetBusyResponse.Gateway
+	(ErrorCode)(0),                   // 26: kring.v1.ErrorCode
+	(*Partition)(nil),                // 27: kring.v1.Partition
 }
 var file_kring_v1_data_proto_depIdxs = []int32{
 	4,  // 0: kring.v1.BatchRequest.requests:type_name -> kring.v1.Request
@@ -2263,45 +2385,47 @@ var file_kring_v1_data_proto_depIdxs = []int32{
 	6,  // 4: kring.v1.Request.condition:type_name -> kring.v1.Condition
 	16, // 5: kring.v1.Request.parts:type_name -> kring.v1.Request.Part
 	17, // 6: kring.v1.Attributes.metadata:type_name -> kring.v1.Attributes.MetadataEntry
-	25, // 7: kring.v1.Response.code:type_name -> kring.v1.ErrorCode
+	26, // 7: kring.v1.Response.code:type_name -> kring.v1.ErrorCode
 	5,  // 8: kring.v1.Response.attributes:type_name -> kring.v1.Attributes
-	26, // 9: kring.v1.Response.configuration:type_name -> kring.v1.Partition
+	27, // 9: kring.v1.Response.configuration:type_name -> kring.v1.Partition
 	18, // 10: kring.v1.Response.states:type_name -> kring.v1.Response.State
 	1,  // 11: kring.v1.Response.near_refusal:type_name -> kring.v1.NearRefusal
 	19, // 12: kring.v1.CountCopiesResponse.copies:type_name -> kring.v1.CountCopiesResponse.Copy
-	20, // 13: kring.v1.ScanRequest.partitions:type_name -> kring.v1.ScanRequest.Partition
-	21, // 14: kring.v1.ScanResponse.items:type_name -> kring.v1.ScanResponse.Item
-	22, // 15: kring.v1.ScanResponse.refused:type_name -> kring.v1.ScanResponse.Refusal
-	23, // 16: kring.v1.GetBusyResponse.partitions:type_name -> kring.v1.GetBusyResponse.Busy
-	23, // 17: kring.v1.GetBusyResponse.keys:type_name -> kring.v1.GetBusyResponse.Busy
-	23, // 18: kring.v1.GetBusyResponse.clients:type_name -> kring.v1.GetBusyResponse.Busy
-	23, // 19: kring.v1.GetBusyResponse.prefixes:type_name -> kring.v1.GetBusyResponse.Busy
-	24, // 20: kring.v1.GetBusyResponse.gateways:type_name -> kring.v1.GetBusyResponse.Gateway
-	13, // 21: kring.v1.NoteBusyRequest.busy:type_name -> kring.v1.GetBusyResponse
-	0,  // 22: kring.v1.Request.Part.op:type_name -> kring.v1.Op
-	5,  // 23: kring.v1.Request.Part.attributes:type_name -> kring.v1.Attributes
-	6,  // 24: kring.v1.Request.Part.condition:type_name -> kring.v1.Condition
-	5,  // 25: kring.v1.Response.State.attributes:type_name -> kring.v1.Attributes
-	5,  // 26: kring.v1.ScanResponse.Item.attributes:type_name -> kring.v1.Attributes
-	7,  // 27: kring.v1.ScanResponse.Refusal.answer:type_name -> kring.v1.Response
-	13, // 28: kring.v1.GetBusyResponse.Gateway.busy:type_name -> kring.v1.GetBusyResponse
-	2,  // 29: kring.v1.DataService.Batch:input_type -> kring.v1.BatchRequest
-	4,  // 30: kring.v1.DataService.Single:input_type -> kring.v1.Request
-	8,  // 31: kring.v1.DataService.CountCopies:input_type -> kring.v1.CountCopiesRequest
-	10, // 32: kring.v1.DataService.Scan:input_type -> kring.v1.ScanRequest
-	12, // 33: kring.v1.DataService.GetBusy:input_type -> kring.v1.GetBusyRequest
-	14, // 34: kring.v1.DataService.NoteBusy:input_type -> kring.v1.NoteBusyRequest
-	3,  // 35: kring.v1.DataService.Batch:output_type -> kring.v1.BatchResponse
-	7,  // 36: kring.v1.DataService.Single:output_type -> kring.v1.Response
-	9,  // 37: kring.v1.DataService.CountCopies:output_type -> kring.v1.CountCopiesResponse
-	11, // 38: kring.v1.DataService.Scan:output_type -> kring.v1.ScanResponse
-	13, // 39: kring.v1.DataService.GetBusy:output_type -> kring.v1.GetBusyResponse
-	15, // 40: kring.v1.DataService.NoteBusy:output_type -> kring.v1.NoteBusyResponse
-	35, // [35:41] is the sub-list for method output_type
-	29, // [29:35] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	21, // 13: kring.v1.ScanRequest.partitions:type_name -> kring.v1.ScanRequest.Partition
+	20, // 14: kring.v1.ScanRequest.listings:type_name -> kring.v1.ScanRequest.Listing
+	22, // 15: kring.v1.ScanResponse.items:type_name -> kring.v1.ScanResponse.Item
+	23, // 16: kring.v1.ScanResponse.refused:type_name -> kring.v1.ScanResponse.Refusal
+	11, // 17: kring.v1.ScanResponse.listings:type_name -> kring.v1.ScanResponse
+	24, // 18: kring.v1.GetBusyResponse.partitions:type_name -> kring.v1.GetBusyResponse.Busy
+	24, // 19: kring.v1.GetBusyResponse.keys:type_name -> kring.v1.GetBusyResponse.Busy
+	24, // 20: kring.v1.GetBusyResponse.clients:type_name -> kring.v1.GetBusyResponse.Busy
+	24, // 21: kring.v1.GetBusyResponse.prefixes:type_name -> kring.v1.GetBusyResponse.Busy
+	25, // 22: kring.v1.GetBusyResponse.gateways:type_name -> kring.v1.GetBusyResponse.Gateway
+	13, // 23: kring.v1.NoteBusyRequest.busy:type_name -> kring.v1.GetBusyResponse
+	0,  // 24: kring.v1.Request.Part.op:type_name -> kring.v1.Op
+	5,  // 25: kring.v1.Request.Part.attributes:type_name -> kring.v1.Attributes
+	6,  // 26: kring.v1.Request.Part.condition:type_name -> kring.v1.Condition
+	5,  // 27: kring.v1.Response.State.attributes:type_name -> kring.v1.Attributes
+	5,  // 28: kring.v1.ScanResponse.Item.attributes:type_name -> kring.v1.Attributes
+	7,  // 29: kring.v1.ScanResponse.Refusal.answer:type_name -> kring.v1.Response
+	13, // 30: kring.v1.GetBusyResponse.Gateway.busy:type_name -> kring.v1.GetBusyResponse
+	2,  // 31: kring.v1.DataService.Batch:input_type -> kring.v1.BatchRequest
+	4,  // 32: kring.v1.DataService.Single:input_type -> kring.v1.Request
+	8,  // 33: kring.v1.DataService.CountCopies:input_type -> kring.v1.CountCopiesRequest
+	10, // 34: kring.v1.DataService.Scan:input_type -> kring.v1.ScanRequest
+	12, // 35: kring.v1.DataService.GetBusy:input_type -> kring.v1.GetBusyRequest
+	14, // 36: kring.v1.DataService.NoteBusy:input_type -> kring.v1.NoteBusyRequest
+	3,  // 37: kring.v1.DataService.Batch:output_type -> kring.v1.BatchResponse
+	7,  // 38: kring.v1.DataService.Single:output_type -> kring.v1.Response
+	9,  // 39: kring.v1.DataService.CountCopies:output_type -> kring.v1.CountCopiesResponse
+	11, // 40: kring.v1.DataService.Scan:output_type -> kring.v1.ScanResponse
+	13, // 41: kring.v1.DataService.GetBusy:output_type -> kring.v1.GetBusyResponse
+	15, // 42: kring.v1.DataService.NoteBusy:output_type -> kring.v1.NoteBusyResponse
+	37, // [37:43] is the sub-list for method output_type
+	31, // [31:37] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_data_proto_init() }
@@ -2317,7 +2441,7 @@ func file_kring_v1_data_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_data_proto_rawDesc), len(file_kring_v1_data_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

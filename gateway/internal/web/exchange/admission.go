@@ -75,12 +75,25 @@ func (x *Exchange) holdAnswer(size int) bool {
 // Enter waits for the turn of a request with this cost. It returns the context for the calls to the cluster, which ends
 // after timeout; 0: the default. The turn ends with the header of the answer, or with that context.
 func (x *Exchange) Enter(timeout time.Duration, cost int) (context.Context, context.CancelFunc, error) {
+	return x.enter(timeout, func(ctx context.Context) (admission.Ticket, error) {
+		return x.pool.core.Admission.Enter(ctx, IsWrite(x.Request), x.turn(x.Caller, cost))
+	})
+}
+
+// EnterListing is Enter for a listing or a count.
+func (x *Exchange) EnterListing(timeout time.Duration, cost int) (context.Context, context.CancelFunc, error) {
+	return x.enter(timeout, func(ctx context.Context) (admission.Ticket, error) {
+		return x.pool.core.Admission.EnterListing(ctx, x.turn(x.Caller, cost))
+	})
+}
+
+func (x *Exchange) enter(timeout time.Duration, gate func(context.Context) (admission.Ticket, error)) (context.Context, context.CancelFunc, error) {
 	if timeout > 0 {
 		timeout = max(timeout-x.queued, time.Millisecond)
 	}
 	ctx, cancel := x.limit(timeout)
 	var err error
-	x.ticket, err = x.pool.core.Admission.Enter(ctx, IsWrite(x.Request), x.turn(x.Caller, cost))
+	x.ticket, err = gate(ctx)
 	if err != nil {
 		cancel()
 		return nil, nil, err

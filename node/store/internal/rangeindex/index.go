@@ -1,0 +1,194 @@
+// Package rangeindex tells a listing which partitions may have keys in its range (docs/internals/listings.md).
+//
+// Keys are hashed, so any partition may have a key of any range, and a seek in each costs far more than ten keys. The index is an
+// ordered cache in memory. It knows some ranges of the key space, each in a leaf (leaf.go), and learns those on which listings have
+// wasted seeks (learn.go).
+//
+// It may name too many partitions, and never too few. Three rules ensure that:
+//
+//   - The store calls Add for each key that it puts into a partition's data, before the key is visible.
+//   - If the store changes a partition's data in any other way, the partition has another Origin. What the index knows of the earlier
+//     one no longer counts.
+//   - No entry is ever removed from a leaf. The index forgets only whole leaves, and names all partitions for an unknown range.
+package rangeindex
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/google/btree"
+
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	// A leaf is packed again after repackAfter new entries. If that happens maxIdle times without a listing, the index forgets the
+	// leaf. So writes pay only for ranges that are listed.
+	repackAfter, maxIdle = 32, 16
+	// wakeBytes is the growth after which Config.Wake is called.
+	wakeBytes = 256 << 10
+)
+
+// Range is a range of keys. To is not included; empty: no end.
+type Range struct{ From, To string }
+
+// Has reports whether key is in r.
+func (r Range) Has(key string) bool { return r.From <= key && r.endsAfter(key) }
+
+func (r Range) endsAfter(key string) bool { return r.To == "" || key < r.To }
+
+// Origin identifies the data from which a partition's present data follows by puts and deletes alone.
+type Origin uint64
+
+// Config is what an Index needs of its store. Its functions must not block, and must not call the Index.
+type Config struct {
+	MaxBytes int                           // of memory; 0 or less: the index learns nothing
+	Origin   func(ring.PartitionID) Origin // a partition never returns to an earlier one
+	Wake     func()                        // Learn has work, or Bytes has grown
+}
+
+// Index is safe for concurrent use. It takes no other lock while it holds its own.
+type Index struct {
+	config Config
+
+	mu         sync.Mutex
+	leaves     *btree.BTreeG[placed] // they do not overlap
+	partitions []partition           // by id
+	bytes      int
+	wokenAt    int    // bytes
+	hand       string // the eviction continues here
+	learner
+	reader  reader
+	matches entries // scratch of Find
+}
+
+// placed is a leaf in the tree. It repeats the leaf's first key, so that a search reads no other leaf.
+type placed struct {
+	from string
+	*leaf
+}
+
+// partition is what the index knows about a partition. The leaves of round since and of later rounds have all its keys, as long
+// as it has this origin.
+type partition struct {
+	since  uint64 // 0: no leaf has its keys
+	origin Origin
+	listed bool // since the last round began
+	named  bool // scratch of Find
+}
+
+// New returns an index that knows nothing.
+func New(config Config) *Index {
+	const degree = 16
+	return &Index{config: config, leaves: btree.NewG(degree, func(a, b placed) bool { return a.from < b.from })}
+}
+
+// Bytes returns about how much memory the index takes.
+func (x *Index) Bytes() int {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.wokenAt = x.bytes
+	return x.bytes
+}
+
+// Add notes that a partition has a key. It does not keep key.
+func (x *Index) Add(id ring.PartitionID, key string) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if int(id) >= len(x.partitions) || x.partitions[id].since == 0 {
+		return
+	}
+	x.noteArrival(id, key)
+	x.add(id, key)
+	if x.bytes > x.wokenAt+wakeBytes {
+		x.wokenAt = x.bytes
+		x.config.Wake()
+	}
+}
+
+func (x *Index) add(id ring.PartitionID, key string) {
+	l := x.leafOf(key)
+	if l == nil {
+		return
+	}
+	before := l.bytes()
+	l.add(&x.reader, id, key)
+	x.bytes += l.bytes() - before
+	if l.added >= repackAfter {
+		x.remove(l)
+		if l.idle < maxIdle {
+			x.insert(l.repack(&x.reader))
+		}
+	}
+	x.evict()
+}
+
+// leafOf returns the leaf whose range has key; nil: none.
+func (x *Index) leafOf(key string) *leaf {
+	if l := x.lastLeaf(key); l != nil && l.endsAfter(key) {
+		return l
+	}
+	return nil
+}
+
+// lastLeaf returns the last leaf that begins at or before key; nil: none.
+func (x *Index) lastLeaf(key string) (l *leaf) {
+	x.leaves.DescendLessOrEqual(placed{from: key}, func(p placed) bool { l = p.leaf; return false })
+	return l
+}
+
+// each calls visit for the leaves that overlap r, in order, until it returns false. visit must not change the tree.
+func (x *Index) each(r Range, reverse bool, visit func(*leaf) bool) {
+	if !reverse {
+		if l := x.leafOf(r.From); l != nil {
+			r.From = l.From
+		}
+		x.leaves.AscendGreaterOrEqual(placed{from: r.From}, func(p placed) bool { return r.endsAfter(p.from) && visit(p.leaf) })
+		return
+	}
+	back := func(p placed) bool { return !r.endsAfter(p.from) || p.endsAfter(r.From) && visit(p.leaf) }
+	if r.To == "" {
+		x.leaves.Descend(back)
+	} else {
+		x.leaves.DescendLessOrEqual(placed{from: r.To}, back)
+	}
+}
+
+func (x *Index) insert(leaves []*leaf) {
+	for _, l := range leaves {
+		x.leaves.ReplaceOrInsert(placed{l.From, l})
+		x.bytes += l.bytes()
+	}
+}
+
+func (x *Index) remove(l *leaf) {
+	x.leaves.Delete(placed{from: l.From})
+	x.bytes -= l.bytes()
+}
+
+// evict forgets leaves until the index fits. It passes them in turn, and spares once those that a listing has used.
+func (x *Index) evict() {
+	for x.bytes > x.config.MaxBytes && x.leaves.Len() > 0 {
+		var victim *leaf
+		x.each(Range{From: x.hand}, false, func(l *leaf) bool {
+			if !l.used {
+				victim = l
+			}
+			l.used = false
+			return victim == nil
+		})
+		x.hand = ""
+		if victim != nil {
+			x.hand = victim.To
+			x.remove(victim)
+		}
+	}
+}
+
+// partition returns the state of a partition. The pointer is valid until the next call.
+func (x *Index) partition(id ring.PartitionID) *partition {
+	if more := int(id) + 1 - len(x.partitions); more > 0 {
+		x.partitions = slices.Concat(x.partitions, make([]partition, max(more, len(x.partitions))))
+	}
+	return &x.partitions[id]
+}

@@ -1,0 +1,203 @@
+package rangeindex
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	// freeSeeks in vain are normal for a listing, because the entries have only prefixes.
+	freeSeeks = 16
+	// A round of learning begins when listings have wasted two seeks for each partition, which is the least that it costs. If the index
+	// is full, what it learns displaces other leaves. Listings must then have wasted far more than a round can cost.
+	wasteOfRound, wasteOfRoundIfFull = 2, 128
+	// A round reads roundKeys of each partition in each direction, and at most roundBytes. With fewer, it would mostly seek.
+	roundKeys, maxRoundKeys, roundBytes = 32, 16384, 1 << 20
+	// A round fails if more than arrivalBytes of keys arrive in its range.
+	arrivalBytes, arrivalOverhead = 2 << 20, 32
+	// maxReplaced limits the search for outdated leaves beside a wasteful listing.
+	maxReplaced = 1024
+)
+
+// learner is the part of an Index that reads ranges from the store, in rounds.
+type learner struct {
+	round    uint64   // the number of the newest
+	waste    int      // seeks in vain since it began
+	wasteful *Listing // the subject of the next round; nil: none is due
+
+	// A key that is put during a round may be missing from what the round reads. So the round adds these keys at its end.
+	reading  *Range // nil: there is no round
+	arrivals entries
+	room     int // for arrivals; negative: some were lost
+}
+
+// Blame reports that a listing has made so many seeks for so many keys. l has the range that it has passed, and the partitions
+// before Find.
+func (x *Index) Blame(l Listing, seeks, keys int) {
+	waste := seeks - 2*keys - freeSeeks
+	if waste <= 0 || x.config.MaxBytes <= 0 {
+		return
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	price := wasteOfRound
+	if x.bytes > x.config.MaxBytes-x.config.MaxBytes/16 {
+		price = wasteOfRoundIfFull
+	}
+	if x.waste += waste; x.waste >= price*len(l.Partitions) {
+		x.wasteful = &Listing{Range: Range{strings.Clone(l.From), strings.Clone(l.To)}, Reverse: l.Reverse}
+		x.config.Wake()
+	}
+}
+
+func (x *Index) noteArrival(id ring.PartitionID, key string) {
+	if x.reading == nil || !x.reading.Has(key) {
+		return
+	}
+	if x.room -= len(key) + arrivalOverhead; x.room >= 0 {
+		x.arrivals.add(key, id)
+	}
+}
+
+// Source calls visit for the keys of a listing in order, until it returns false. The keys are those of a moment after the call
+// began. visit does not keep key, and wants about so many keys.
+type Source func(l Listing, keys int, visit func(id ring.PartitionID, key string) bool) error
+
+// Learn runs a round if one is due. The round reads the keys on both sides of the place where a wasteful listing began. Only one
+// goroutine may call Learn. It returns the error of source.
+func (x *Index) Learn(source Source) error {
+	partitions, wasteful, round := x.begin()
+	if wasteful == nil {
+		return nil
+	}
+	before, after := Listing{partitions, *x.reading, true}, Listing{partitions, *x.reading, false}
+	before.To, after.From = wasteful.From, wasteful.From
+	if wasteful.Reverse {
+		before.To, after.From = wasteful.To, wasteful.To
+	}
+	var found entries
+	var err error
+	whole := leaf{Range: *x.reading, round: round}
+	if atEnd := wasteful.Reverse && wasteful.To == ""; atEnd || before.From < before.To {
+		whole.From, err = found.read(source, before)
+		slices.Reverse(found.list)
+		if atEnd {
+			return x.end(whole, found.list, err)
+		}
+	}
+	if err == nil && after.endsAfter(after.From) {
+		whole.To, err = found.read(source, after)
+	}
+	return x.end(whole, found.list, err)
+}
+
+// read adds the first keys of a listing. It returns the far end of the range of which it has all keys.
+func (e *entries) read(source Source, l Listing) (end string, err error) {
+	if end = l.To; l.Reverse {
+		end = l.From
+	}
+	keys, room := min(roundKeys*len(l.Partitions), maxRoundKeys), roundBytes
+	err = source(l, keys, func(id ring.PartitionID, key string) bool {
+		if last := len(e.list) - 1; (keys <= 0 || room <= 0) && key != e.list[last].prefix {
+			if end = key; l.Reverse {
+				end = e.list[last].prefix
+			}
+			end = strings.Clone(end)
+			return false
+		}
+		keys, room = keys-1, room-len(key)
+		e.add(key, id)
+		return true
+	})
+	return end, err
+}
+
+// begin starts a round for the partitions that were listed since the last one. So the index does not grow for the copies that
+// the node only follows. wasteful is nil if no round is due.
+func (x *Index) begin() (partitions []ring.PartitionID, wasteful *Listing, round uint64) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	wasteful, x.wasteful = x.wasteful, nil
+	if wasteful == nil || !slices.ContainsFunc(x.partitions, func(p partition) bool { return p.listed }) {
+		return nil, nil, 0
+	}
+	x.round++
+	var current uint64 // the first round whose leaves have all partitions
+	for i := range x.partitions {
+		id, p := ring.PartitionID(i), &x.partitions[i]
+		if !p.listed {
+			p.since = 0
+			continue
+		}
+		if origin := x.config.Origin(id); p.since == 0 || p.origin != origin {
+			p.since, p.origin = x.round, origin
+		}
+		p.listed, partitions, current = false, append(partitions, id), max(current, p.since)
+	}
+	x.reading, x.room = new(x.widen(wasteful.Range, current)), arrivalBytes
+	return partitions, wasteful, x.round
+}
+
+// widen extends r to the nearest leaves on both sides that are not older than a round.
+func (x *Index) widen(r Range, round uint64) (wide Range) {
+	left := maxReplaced
+	if r.From != "" {
+		x.each(Range{To: r.From}, true, func(l *leaf) bool {
+			if left--; l.endsAfter(r.From) || l.round < round && left > 0 {
+				return true
+			}
+			wide.From = l.To
+			return false
+		})
+	}
+	left = maxReplaced
+	if r.To != "" {
+		x.each(Range{From: r.To}, false, func(l *leaf) bool {
+			if left--; l.From < r.To || l.round < round && left > 0 {
+				return true
+			}
+			wide.To = l.From
+			return false
+		})
+	}
+	return wide
+}
+
+// end ends a round. Unless it has failed, the keys that it has found replace all leaves in the range of whole.
+func (x *Index) end(whole leaf, found []entry, failure error) error {
+	var leaves []*leaf
+	if failure == nil {
+		// Applies wait for the lock, so only the keys that arrive from now on are added under it.
+		x.mu.Lock()
+		early := x.takeArrivals(whole.Range)
+		x.mu.Unlock()
+		leaves = pack(whole, append(found, early...))
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	late := x.takeArrivals(whole.Range)
+	x.reading, x.waste, x.wasteful = nil, 0, nil
+	if failure != nil || x.room < 0 {
+		return failure
+	}
+	var replaced []*leaf
+	x.each(whole.Range, false, func(l *leaf) bool { replaced = append(replaced, l); return true })
+	for _, l := range replaced {
+		x.remove(l)
+	}
+	x.insert(leaves)
+	for _, e := range late {
+		x.add(e.partition, e.prefix)
+	}
+	x.evict()
+	return nil
+}
+
+// takeArrivals empties the arrivals, and returns those in r.
+func (x *Index) takeArrivals(r Range) []entry {
+	list := x.arrivals.list
+	x.arrivals = entries{}
+	return slices.DeleteFunc(list, func(e entry) bool { return !r.Has(e.prefix) })
+}

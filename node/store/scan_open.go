@@ -1,0 +1,147 @@
+package store
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/keyspan"
+	"github.com/kringdb/kring/node/store/internal/rangeindex"
+	"github.com/kringdb/kring/ring"
+)
+
+// A scan reads staged data in place, so that it does not undo the batching of writes. Staged keys are in no order, and applies wait
+// while a scan searches them. So it first flushes the partitions that have more than crowdedKeys.
+const crowdedKeys = 8
+
+// stagedRecord is a staged key with its record; nil: deleted. Both are never modified.
+type stagedRecord struct {
+	key    string
+	record []byte
+}
+
+// open takes the state that the scan reads. The caller must close the scan, unless open fails.
+func (s *scan) open(find func() rangeindex.Listing) error {
+	d := s.disk
+	d.staged.mu.RLock()
+	l := find()
+	if crowded := d.staged.crowded(l.Partitions); len(crowded) > 0 || len(l.Partitions)*seekWork >= pieceOfWork {
+		d.staged.mu.RUnlock()
+		if err := s.prepare(l.Partitions, crowded); err != nil {
+			return err
+		}
+		d.staged.mu.RLock()
+		l = find()
+	}
+	// While the lock is held, no key arrives, no staged data is forgotten, and no flush begins that could delete a generation.
+	s.sources = make([]scanSource, len(l.Partitions))
+	for i, id := range l.Partitions {
+		src := &s.sources[i]
+		src.partition, src.generation = id, d.generation(id)
+		src.staged = d.staged.within(id, src.generation, l.Range)
+	}
+	if len(s.sources) == 0 {
+		d.staged.mu.RUnlock()
+		return nil
+	}
+	s.files = d.files.beginView()
+	iter, err := d.excisions.NewIter(d.db, nil) // each sets the bounds
+	d.staged.mu.RUnlock()
+	if err != nil {
+		d.files.endView(s.files)
+		return diskio.DataError(err)
+	}
+	s.iter = iter
+	for i := range s.sources {
+		s.bound(&s.sources[i], l.Range)
+	}
+	return nil
+}
+
+// prepare does what must not happen under the lock of the staged data: a pause before many seeks, and flushes.
+func (s *scan) prepare(partitions, crowded []ring.PartitionID) error {
+	if work := len(partitions) * seekWork; work >= pieceOfWork {
+		if err := s.effort.spend(work); err != nil {
+			return err
+		}
+	}
+	d := s.disk
+	for _, id := range crowded {
+		if err := s.effort.spend(2 * seekWork); err != nil {
+			return err
+		}
+		d.staged.flushing.Lock()
+		err := d.flushPartition(id)
+		d.staged.flushing.Unlock()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// bound sets the range of a source, and orders its staged records.
+func (s *scan) bound(src *scanSource, r rangeindex.Range) {
+	key := func(key string) []byte {
+		return append(appendPrefix(s.alloc(dataKeyPrefixBytes+len(key)), spaceData, src.partition, src.generation), key...)
+	}
+	src.rest = keyspan.Span{From: key(r.From), To: key(r.To)}
+	if r.To == "" {
+		src.rest.To = prefixEnd(src.rest.To)
+	}
+	// Of two records for one key, the newer one is first.
+	slices.SortStableFunc(src.staged, func(a, b stagedRecord) int { return s.compare(unsafeBytes(a.key), unsafeBytes(b.key)) })
+	src.staged = slices.CompactFunc(src.staged, func(a, b stagedRecord) bool { return a.key == b.key })
+}
+
+// compare compares two keys in the order of the scan.
+func (s *scan) compare(a, b []byte) int {
+	if s.Reverse {
+		return bytes.Compare(b, a)
+	}
+	return bytes.Compare(a, b)
+}
+
+func (s *scan) close() error {
+	if s.iter == nil {
+		return nil
+	}
+	s.disk.reclaimer.noteWaste(s.wasted, s.wasteful)
+	defer s.disk.files.endView(s.files)
+	return diskio.DataError(s.iter.Close())
+}
+
+// crowded returns those of the partitions that have more than crowdedKeys. mu must be held.
+func (s *staged) crowded(partitions []ring.PartitionID) (crowded []ring.PartitionID) {
+	for _, id := range partitions {
+		if int(id) >= len(s.partitions) {
+			continue
+		}
+		keys := 0
+		for p := &s.partitions[id]; p != nil; p = p.older {
+			keys += len(p.values)
+		}
+		if keys > crowdedKeys {
+			crowded = append(crowded, id)
+		}
+	}
+	return crowded
+}
+
+// within returns the staged records of a range, the newer ones first. mu must be held.
+func (s *staged) within(id ring.PartitionID, generation uint32, r rangeindex.Range) (records []stagedRecord) {
+	if int(id) >= len(s.partitions) {
+		return nil
+	}
+	for p := &s.partitions[id]; p != nil; p = p.older {
+		if p.generation != generation {
+			continue
+		}
+		for key, record := range p.values {
+			if r.Has(key) {
+				records = append(records, stagedRecord{key, record})
+			}
+		}
+	}
+	return records
+}
