@@ -77,6 +77,12 @@ type Scanner interface {
 	Scan(ctx context.Context, from []byte, limit int) (keys int, err error)
 }
 
+// prefixLister is a Target that can list the keys with a prefix.
+type prefixLister interface {
+	// ListPrefix lists the keys that begin with prefix, with their values, and returns their number.
+	ListPrefix(ctx context.Context, prefix []byte) (keys int, err error)
+}
+
 // Description names a target in reports.
 type Description struct {
 	Name      string   `json:"name"`
@@ -94,6 +100,7 @@ type Operation struct {
 	Value   []byte // value to write
 	Version uint64 // of OpCAS: the expected version, 0 for an absent key
 	Limit   int    // of OpScan: how many keys to list; 0: all
+	Prefix  bool   // of OpScan: list the keys that begin with Key, with their values
 	// Keys and Values are those of OpTransfer and OpPutAll. Key and Value are the first of them.
 	Keys, Values [][]byte
 }

@@ -66,7 +66,16 @@ func (t *Client) Increment(ctx context.Context, key []byte, delta int64) (int64,
 
 // Scan implements Scanner.
 func (t *Client) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
-	for _, err := range t.client.Scan(ctx, client.Range{Start: from, Limit: limit}) {
+	return t.list(ctx, client.Range{Start: from, Limit: limit})
+}
+
+// ListPrefix lists the keys that begin with prefix, with their values, and returns their number.
+func (t *Client) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
+	return t.list(ctx, client.Range{Prefix: prefix, Values: true})
+}
+
+func (t *Client) list(ctx context.Context, r client.Range) (keys int, err error) {
+	for _, err := range t.client.Scan(ctx, r) {
 		if err != nil {
 			return keys, kverr.As(err)
 		}

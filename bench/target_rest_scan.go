@@ -15,7 +15,15 @@ const largestPage = 10_000
 
 // Scan implements Scanner. It requests page after page.
 func (t *REST) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
-	query := url.Values{"start_base64": {base64.RawURLEncoding.EncodeToString(from)}}
+	return t.list(ctx, url.Values{"start_base64": {base64.RawURLEncoding.EncodeToString(from)}}, limit)
+}
+
+// ListPrefix lists the keys that begin with prefix, with their values, and returns their number.
+func (t *REST) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
+	return t.list(ctx, url.Values{"prefix_base64": {base64.RawURLEncoding.EncodeToString(prefix)}, "values": {"true"}}, 0)
+}
+
+func (t *REST) list(ctx context.Context, query url.Values, limit int) (keys int, err error) {
 	for {
 		page := largestPage
 		if limit > 0 {

@@ -221,8 +221,15 @@ func (w *workerState) call(ctx context.Context) (value []byte, version uint64, e
 }
 
 func scan(ctx context.Context, target Target, op *Operation) error {
+	if t, ok := target.(prefixLister); ok && op.Prefix {
+		keys, err := t.ListPrefix(ctx, op.Key)
+		if err == nil && keys == 0 {
+			return kverr.Newf(kverr.NotFound, "no key begins with %q", op.Key)
+		}
+		return err
+	}
 	t, ok := target.(Scanner)
-	if !ok {
+	if !ok || op.Prefix {
 		return kverr.Newf(kverr.BadRequest, "target %q cannot list keys", target.Describe().Name)
 	}
 	_, err := t.Scan(ctx, op.Key, op.Limit)

@@ -101,6 +101,8 @@ var mixes = map[string]mixKind{
 	workloadPage: {[]share{{OpScan, 1}}, Uniform},
 	workloadList: {[]share{{OpScan, 1}}, Uniform},
 
+	workloadPrefix: {[]share{{OpScan, 1}}, Uniform},
+
 	workloadTransfer: {[]share{{OpTransfer, 1}}, Uniform},
 	workloadPair:     {[]share{{OpPutAll, 1}}, Uniform},
 	workloadWide:     {[]share{{OpPutAll, 1}}, Uniform},
@@ -111,12 +113,17 @@ const (
 	workloadPage = "page" // pages of pageKeys keys
 	workloadList = "list" // all keys at a time
 
+	workloadPrefix = "prefix" // the ten keys that differ only in their last digit
+
 	pageKeys = 100
 )
 
 // WorkloadNames returns the workloads that NewMix accepts.
 func WorkloadNames() []string {
-	return []string{"a", "b", "c", "d", "e", "f", "get", "put", workloadIncr, workloadPage, workloadList, workloadTransfer, workloadPair, workloadWide}
+	return []string{
+		"a", "b", "c", "d", "e", "f", "get", "put", workloadIncr, workloadPage, workloadList, workloadPrefix,
+		workloadTransfer, workloadPair, workloadWide,
+	}
 }
 
 func mixKindOf(name string) (mixKind, error) {
@@ -242,6 +249,8 @@ func (s *mixSource) Next(op *Operation) {
 			op.Limit = pageKeys
 		case workloadList:
 			op.Key = append(s.key[:0], s.mix.Keys.Prefix...)
+		case workloadPrefix:
+			op.Key, op.Prefix = s.key[:len(s.key)-1], true
 		default:
 			op.Limit = 1 + s.random.IntN(pageKeys) // as in YCSB
 		}

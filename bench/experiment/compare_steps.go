@@ -47,6 +47,8 @@ const (
 	Page    = "page" // one caller lists 100 keys at a time
 	List    = "list" // one caller lists all keys at a time
 
+	prefix64 = "prefix-64" // 64 callers list the ten keys of a prefix, with their values
+
 	Watch       = "watch"        // 64 writers, and 100 watchers with a client each
 	WatchShared = "watch-shared" // the same, but the watchers share one client
 	WatchDelay  = "watch-delay"  // 50 writes a second, and 100 watchers with a client each
@@ -83,6 +85,7 @@ var steps = []Step{
 	{Name: GetHalf, Workload: "get", halfOf: []string{Get64}},
 	{Name: Page, Workload: "page", Workers: 1},
 	{Name: List, Workload: "list", Workers: 1},
+	{Name: prefix64, Workload: "prefix", Workers: 64},
 	{Name: Pair1, Workload: "pair", Workers: 1},
 	{Name: Transfer64, Workload: "transfer", Workers: 64},
 	{Name: TransferHot, Workload: "transfer", Workers: 64, Keys: hotKeys},
@@ -134,7 +137,8 @@ const (
 // for all systems.
 var systems = []System{
 	{Name: Etcd, Peer: Etcd, Steps: append(
-		[]string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, WatchDelay, Watch, WatchShared, Pair1, Transfer64, TransferHot}, largeSteps...)},
+		[]string{Put64, Put256, Get64, PutHalf, GetHalf, Page, List, prefix64, WatchDelay, Watch, WatchShared, Pair1, Transfer64, TransferHot},
+		largeSteps...)},
 	{Name: Redis, Peer: Redis, Steps: []string{Put64, Put256, Get64, A64, B64, Page, List}},
 	{Name: RedisDefaults, Peer: Redis, Steps: []string{Put64, Get64, A64, B64}},
 	{Name: NATS, Peer: NATS, Steps: []string{Put64, Put256, Get64}},
@@ -143,7 +147,7 @@ var systems = []System{
 	{Name: Baseline, Steps: []string{Put64, Put1, Get64}},
 	{Name: BaselineServers, Steps: []string{Tag64}},
 	{Name: KringTwo, Steps: []string{Put64}},
-	{Name: KringREST, Steps: append([]string{Put64, Get64, Page, List, Transfer64}, largeSteps...)},
+	{Name: KringREST, Steps: append([]string{Put64, Get64, Page, List, prefix64, Transfer64}, largeSteps...)},
 	{Name: Handler, Steps: []string{Get64}},
 }
 
@@ -274,6 +278,9 @@ var goals = []Goal{
 	{"a page of 100 keys; Redis: SCAN, in no order", Kring, Redis, Page, Throughput, 0, Reading},
 	{"all keys, Go client", Kring, Etcd, List, Throughput, 0, Reading},
 	{"all keys; Redis: SCAN, in no order", Kring, Redis, List, Throughput, 0, Reading},
+	{"all keys, REST", KringREST, Etcd, List, Throughput, 0.5, Reading},
+	{"ten keys of a prefix, Go client, 64 callers", Kring, Etcd, prefix64, Throughput, 1, Reading},
+	{"ten keys of a prefix, REST, 64 connections", KringREST, Etcd, prefix64, Throughput, 0, Reading},
 	{"events to 100 watchers, a client each", Kring, Etcd, Watch, Throughput, 0, Writing},
 	{"events to 100 watchers, one client", Kring, Etcd, WatchShared, Throughput, 0, Writing},
 	{"delay of the last of 100 watchers", Kring, Etcd, WatchDelay, P50, 0, Writing},

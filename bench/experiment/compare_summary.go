@@ -16,6 +16,7 @@ const SummaryPlace Place = "kring bench compare --summary"
 var summaryRows = []struct{ title, step string }{
 	{"writes", Put64},
 	{"reads", Get64},
+	{"listings of a prefix with ten keys", prefix64},
 	{"transfers between two keys", Transfer64},
 	{"writes of 16 KiB", Put16K},
 	{"reads of 256 KiB", Get256K},

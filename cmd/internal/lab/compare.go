@@ -29,7 +29,7 @@ Systems promise different things. What each does is printed beside its figures, 
 
 Steps: put-64, put-256, get-64 (closed loops of so many callers), a-64, b-64 (YCSB A and B, zipfian), and put-half, get-half:
 open loops at half of the peak rate that etcd reached in the first round; page and list (one caller lists 100 keys, or all;
-Redis by SCAN, which has no order). --steps chooses some.
+Redis by SCAN, which has no order); prefix-64 (64 callers list the ten keys of a prefix). --steps chooses some.
 
 put-4k, put-16k, put-256k and get-256k have 64 callers and values of their own size. They compare Kring with etcd.
 

@@ -35,6 +35,7 @@ Workloads, those of one letter as in YCSB, with its zipfian keys unless said oth
   incr  adds to numbers of its own
   page  lists 100 keys at a time
   list  lists all keys at a time
+  prefix  lists the ten keys of a prefix, with their values
 
 --reads 80% takes any share of reads instead, with uniform keys.
 
@@ -157,7 +158,7 @@ func (f *runFlags) check(cmd *cobra.Command) error {
 	switch {
 	case f.reads != "" && cmd.Flags().Changed("workload"):
 		return exit.Usagef("--reads and --workload: give one of them")
-	case f.target.kind == targetRedis && slices.Contains([]string{"e", "page", "list", "transfer", "pair", "wide"}, strings.ToLower(f.workload)):
+	case f.target.kind == targetRedis && slices.Contains([]string{"e", "page", "list", "prefix", "transfer", "pair", "wide"}, strings.ToLower(f.workload)):
 		return exit.Usagef("--workload %s lists keys or runs transactions: use --target rest or client", f.workload)
 	case f.pace.Rate > 0 && f.closed > 0:
 		return exit.Usagef("--rate and --closed: give one of them, an open loop or a closed one")

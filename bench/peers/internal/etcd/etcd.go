@@ -176,9 +176,18 @@ func puts(keys, values [][]byte) []clientv3.Op {
 
 // Scan implements bench.Scanner, with one range request.
 func (t *store) Scan(ctx context.Context, from []byte, limit int) (keys int, err error) {
+	return t.list(ctx, from, clientv3.WithFromKey(), clientv3.WithKeysOnly(), clientv3.WithLimit(int64(limit)))
+}
+
+// ListPrefix lists the keys that begin with prefix, with their values, in one range request.
+func (t *store) ListPrefix(ctx context.Context, prefix []byte) (keys int, err error) {
+	return t.list(ctx, prefix, clientv3.WithPrefix())
+}
+
+func (t *store) list(ctx context.Context, key []byte, options ...clientv3.OpOption) (keys int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, target.Timeout)
 	defer cancel()
-	r, err := t.client.Get(ctx, string(from), clientv3.WithFromKey(), clientv3.WithKeysOnly(), clientv3.WithLimit(int64(limit)))
+	r, err := t.client.Get(ctx, string(key), options...)
 	if err != nil {
 		return 0, target.ReadError(err)
 	}
