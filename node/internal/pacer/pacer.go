@@ -44,6 +44,8 @@ type Pacer struct {
 	moved    time.Time
 	movesCPU time.Duration // see TakeMovesCPU
 	lanes    [len(jobs)]lane
+
+	requests requests
 }
 
 type lane struct {
