@@ -64,6 +64,7 @@ var knownDifferences = []difference{
 		section: unreleased, words: "New fields in REST", reason: "programs ignore fields that they do not know",
 		change: `\.(report\.down|progress\.label|lost_zones|silent): absent`,
 	},
+	{section: unreleased, words: "`chosen` has the limits", reason: "programs ignore fields that they do not know", change: `\.chosen[.\w]*: absent`},
 	{
 		section: "43400d19", words: "Batches and locks refuse `If-Match` and `If-None-Match`. Writes refuse `Kring-TTL`, `Content-Range`",
 		reason: "the write ignored what the header asked for", now: `Kring-TTL is a header|Content-Range: a value|have no effect here|"(error|detail)":"(line \d+: )?If-\S+ must be`,
