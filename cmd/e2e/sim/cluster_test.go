@@ -36,6 +36,9 @@ func (w *world) randomShape() shape {
 	if w.chance(20) {
 		s.Replicas, s.MinInSync = 2, pick[uint32](w, 1, 2)
 	}
+	if s.Nodes == 3 && w.chance(60) { // a node uses its index for listings only if it leads more than 16 partitions
+		s.Partitions = 96
+	}
 	if s.Nodes >= 6 && w.chance(40) {
 		s.GroupSize = 3
 	}

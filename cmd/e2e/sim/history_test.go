@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/ring/client"
 )
 
 const (
@@ -70,22 +71,22 @@ type fullStore interface {
 // resettable excuses the resets that the history explains.
 type resettable struct {
 	fullStore
-	excuse func()
+	excuse func(unbegun bool)
 }
 
 func (s resettable) Watch(ctx context.Context, prefix, since string, take func(faults.Change)) error {
 	return s.fullStore.Watch(ctx, prefix, since, func(change faults.Change) {
 		if change.Event == "reset" {
-			s.excuse()
+			s.excuse(since == string(client.NoPosition))
 		}
 		take(change)
 	})
 }
 
 func (c *cluster) newLoad(s fullStore, config faults.LoadConfig) (load *faults.Load) {
-	load = faults.NewLoad(resettable{s, func() {
-		if c.history.mayLack(int(c.shape.MinInSync)) {
-			load.AllowResets(false) // for the next 30 s: a watch that is interrupted in its present state is reset again
+	load = faults.NewLoad(resettable{s, func(unbegun bool) {
+		if unbegun || c.history.mayLack(int(c.shape.MinInSync)) { // a watch that is interrupted just after a reset gets another one
+			load.AllowResets(false) // for the next 30 s
 		}
 	}}, faults.NewClock(), c.random.Uint64(), config)
 	return load
