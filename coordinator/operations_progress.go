@@ -25,9 +25,26 @@ func (c *Coordinator) left(now time.Time) *plan.Remaining {
 		s.Bytes, s.PerSecond = s.Bytes+t.GetBytesDone(), s.PerSecond+t.GetBytesPerSecond()
 		l.Under[ring.PartitionID(t.GetPartition())] = s
 	}
-	l.Received = c.moves.Received(now)
+	l.Received, l.Unopened = c.moves.Received(now), c.beats.unopened(l.Table)
 	c.planner.Tell(l)
 	return l
+}
+
+// unopened returns the partitions whose restarted primary waits for the log of another copy, with the reason.
+func (h *heartbeats) unopened(t *ring.Table) map[ring.PartitionID]string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	reasons := map[ring.PartitionID]string{}
+	for id := range h.nodes {
+		for _, stall := range h.nodes[id].stalls {
+			for _, number := range stall.GetPartitions() {
+				if p := t.Partition(ring.PartitionID(number)); p != nil && p.Primary.Node == id && stall.GetCause() == kringv1.Stall_CAUSE_LOG_END {
+					reasons[p.ID] = string(id) + " has restarted, and needs an answer of " + stall.GetNodeId() + ": see kring status"
+				}
+			}
+		}
+	}
+	return reasons
 }
 
 // previewed returns the cluster as package preview needs it. s is a copy of the decided state.

@@ -116,6 +116,8 @@ func (l *Remaining) obstacle(op *kringv1.Operation) string {
 		var why string
 		switch kind := op.GetKind(); {
 		case kind == state.OpReplication && l.missing(p) == 0, kind != state.OpReplication && !own.in(p) && !moves:
+		case l.Unopened[p.ID] != "":
+			why = l.Unopened[p.ID]
 		case to != "":
 			why = l.busySidelined(to)
 		case moves && l.missing(p) < 0:

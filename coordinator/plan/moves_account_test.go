@@ -90,3 +90,22 @@ func TestRereplicationsDisplaceOtherMovesButNoBackups(t *testing.T) {
 	m.Heard(&kringv1.HeartbeatRequest{Id: string(source), BackingUp: true}, movesBegun)
 	require.Equal(t, full/2, m.Limits(source).GetBytesPerSecond())
 }
+
+func TestMoveOfAnUnopenedPartitionWaits(t *testing.T) {
+	m, op := newMover(90), drainOf("n1")
+	for _, node := range []ring.NodeID{"n1", "n2", "n3"} {
+		m.table.Members = append(m.table.Members, ring.Member{Node: node, Store: 1, State: ring.MemberUp})
+	}
+	m.move(89, time.Second)
+	l := m.remaining(op)
+	last := &m.table.Partitions[l.Moves[0].Partition]
+	last.Joining = []ring.Replica{{Node: "n3", Store: 1}}
+	p := l.Progress(op)
+	require.EqualValues(t, 1, p.GetCopiesMoving())
+	require.Empty(t, p.GetOperation().GetMessage())
+
+	l.Unopened = map[ring.PartitionID]string{last.ID: "n1 has restarted"}
+	p = l.Progress(op)
+	require.Equal(t, "waits: n1 has restarted", p.GetOperation().GetMessage())
+	require.Zero(t, p.GetEtaMillis())
+}

@@ -28,6 +28,8 @@ type Remaining struct {
 	Bytes    func(ring.PartitionID) uint64
 	Under    map[ring.PartitionID]Share // moves in progress; Bytes counts the received bytes
 	Received map[ring.NodeID]uint64     // bytes a second that each node receives
+	// Unopened says why the primary of a partition waits for another copy before it opens. Until then, it sends no copy.
+	Unopened map[ring.PartitionID]string
 	View     View
 	Pace     *Pace  // nil: no remaining times
 	CopyCost uint64 // bytes that count against the rate limit for each copy, beside its size
@@ -88,7 +90,7 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 // add adds copies of a partition to s. Only so many of them still need a move: the others wait to be dropped.
 func (l *Remaining) add(s *Share, id ring.PartitionID, copies, moves int, moving bool) {
 	size := sizeOf(l.Bytes, id) * uint64(max(moves, 0))
-	if moving {
+	if moving && l.Unopened[id] == "" {
 		s.moving++
 		size = l.bytesLeft(id, sizeOf(l.Bytes, id), moves)
 		s.PerSecond += l.Under[id].PerSecond

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing/synctest"
 	"time"
@@ -108,7 +109,7 @@ func (s *server) exited(r *run, err error, asked bool) {
 	s.cluster.check(safety, s.mayEnd > 0 || s.leaves || asked && (err == nil || s.troubles > 0), "%s has ended without a cause: %v", s, err)
 	s.end(allKept)
 	s.cluster.sleep(restartAfter)
-	if s.wanted && !s.leaves {
+	if removed := s.leaves && strings.Contains(fmt.Sprint(err), "was removed"); s.wanted && !removed {
 		s.start()
 	}
 }

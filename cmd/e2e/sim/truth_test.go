@@ -96,11 +96,13 @@ type observer struct {
 	leaderSince time.Time
 	mourned     map[*server]time.Time // the deaths whose event has been checked
 	stuck       map[uint64]time.Time  // since when each operation has waited with a remaining time
+	stands      map[uint64]standing
 	epochs      epochs
 }
 
 func (c *cluster) observe() {
-	o := &observer{cluster: c, clients: map[*server]*rest.Client{}, mourned: map[*server]time.Time{}, stuck: map[uint64]time.Time{}}
+	o := &observer{cluster: c, clients: map[*server]*rest.Client{}, mourned: map[*server]time.Time{}, stuck: map[uint64]time.Time{},
+		stands: map[uint64]standing{}}
 	c.beside(func() {
 		for {
 			c.sleep(time.Second)
@@ -239,10 +241,24 @@ func (c *cluster) writable(gateway *server) int {
 	return status
 }
 
-// checkOperations checks that an operation that waits promises no remaining time.
+// standing is the rest of an operation, and since when that has not changed.
+type standing struct {
+	copies int
+	bytes  uint64
+	since  time.Time
+}
+
+// checkOperations checks that an operation which stands still names what it waits for, and then promises no remaining time.
 func (o *observer) checkOperations(v *view) {
+	const standsFor = time.Minute // longer than any fault, and than a copy at the lowest limit
 	for i := range v.operations.Operations {
 		op := &v.operations.Operations[i]
+		if p, before := op.Progress, o.stands[op.ID]; p != nil && (before.since.IsZero() || p.CopiesLeft != before.copies || p.BytesLeft < before.bytes) {
+			o.stands[op.ID] = standing{p.CopiesLeft, p.BytesLeft, time.Now()}
+		} else if p != nil && p.CopiesMoving > 0 {
+			o.check(progress, time.Since(before.since) < standsFor || op.Message != "", "%s %s has stood at %+v for %v, and does not say why",
+				op.Kind, op.Node, *p, standsFor)
+		}
 		if op.Progress == nil || op.Progress.EtaMillis == 0 || op.Progress.CopiesMoving > 0 || !strings.HasPrefix(op.Message, "waits") {
 			delete(o.stuck, op.ID)
 			continue
