@@ -11,7 +11,9 @@ import (
 
 // calmOperations run without faults, so that their predictions must hold.
 func calmOperations() acts {
-	return acts{"operation", map[string]act{"predicted-drain": predictedDrain, "damage-stray-copy": damageStrayCopy}}
+	return acts{"operation", map[string]act{
+		"predicted-drain": predictedDrain, "damage-stray-copy": damageStrayCopy, "outrun-drain": outrunDrain, "repair-beside-drain": repairBesideDrain,
+	}}
 }
 
 // predictedDrain compares the dry run of a drain, and each remaining time, with what follows.

@@ -58,6 +58,7 @@ type cluster struct {
 
 	// What the operators have done.
 	replicas   int
+	hotBytes   int64 // that writeHot has written
 	hasTTL     bool
 	readOnly   promise
 	claims     map[string]claim // what commands have promised, by setting

@@ -82,7 +82,7 @@ func (c *cluster) checkCosts() {
 // checkSpace compares the disks and the moves with what the clients have stored. Nodes keep all of that in the history of watches.
 func (c *cluster) checkSpace(kept *ledger, load *clients) {
 	const emptyStore = 4 << 20 // the reserve for a start on a full disk, and the first files
-	stored := int64(len(kept.values)*kept.valueBytes) + load.bytes()
+	stored := int64(len(kept.values)*kept.valueBytes) + load.bytes() + c.hotBytes
 	for _, s := range c.of(identity.Node) {
 		used := bytesIn(s.files)
 		c.check(cost, used <= 2*emptyStore+6*stored, "%s uses %d bytes of its disk, and the clients have written %d", s, used, stored)
