@@ -76,7 +76,8 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 		if err != nil {
 			return Scanned{}, err
 		}
-		if seeks += len(part.Partitions); out.More || part.Range == whole.Range {
+		seeks += len(part.Partitions)
+		if out.More || part.Range == whole.Range {
 			d.blame(whole, &r, &out, seeks)
 			return out, nil
 		}
@@ -120,7 +121,8 @@ type effort struct {
 
 // spend counts work that follows.
 func (e *effort) spend(work int) error {
-	if e.work += work; e.work < pieceOfWork {
+	e.work += work
+	if e.work < pieceOfWork {
 		return nil
 	}
 	e.work = 0

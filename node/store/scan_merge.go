@@ -232,7 +232,8 @@ func (s *scan) each(src *scanSource, visit func(dataKey, record []byte) (bool, e
 		read.To = src.rest.From
 	}
 	wasted := int(s.iter.Stats().InternalStats.PointCount) - (s.visited - visited)
-	if s.effort.work += max(wasted, 0); wasted > wasteOfRange+s.visited-visited {
+	s.effort.work += max(wasted, 0)
+	if wasted > wasteOfRange+s.visited-visited {
 		s.wasted, s.wasteful = s.wasted+wasted, append(s.wasteful, read)
 	}
 	return err

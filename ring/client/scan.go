@@ -355,7 +355,9 @@ func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []sc
 			parts[i].err = contextError(ctx)
 		} else if resp := r.answer(index); resp != nil {
 			parts[i] = s.partOf(src, resp)
-		} else if parts[i].err = r.err; r.err == nil {
+		} else if r.err != nil {
+			parts[i].err = r.err
+		} else {
 			alone = append(alone, i)
 		}
 	}

@@ -83,7 +83,7 @@ func (c *askedConn) NetConn() net.Conn {
 }
 
 func questionsToTheKernel(t *testing.T) float64 {
-	a, c := &Admission{reads: admission.NewGate(), writes: admission.NewGate()}, &askedConn{}
+	a, c := &Admission{reads: admission.NewGate(), writes: admission.NewGate(), listings: admission.NewGate()}, &askedConn{}
 	for range 10_000 {
 		a.NoteRead(c)
 	}

@@ -41,7 +41,8 @@ func (p *pageText) add(item *client.Item, values bool) error {
 	if need := len(item.Key) + len(item.Value) + 256; cap(text)-len(text) < need {
 		text = append(make([]byte, 0, 2*len(text)+need), text...) // append would grow it by only a quarter
 	}
-	if p.keys++; p.keys > 1 {
+	p.keys++
+	if p.keys > 1 {
 		text = append(text, ',')
 	}
 	text = append(text, "\n    "...)

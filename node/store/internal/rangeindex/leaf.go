@@ -160,7 +160,8 @@ func pack(whole leaf, list []entry) (leaves []*leaf) {
 		}
 		own := slices.Concat(carried, list[:n])
 		l.data = encode(l.From, own)
-		if leaves = append(leaves, &l); n == len(list) {
+		leaves = append(leaves, &l)
+		if n == len(list) {
 			return leaves
 		}
 		whole.From, list = l.To, list[n:]

@@ -46,7 +46,8 @@ func (x *Index) Blame(l Listing, seeks, keys int) {
 	if x.bytes > x.config.MaxBytes-x.config.MaxBytes/16 {
 		price = wasteOfRoundIfFull
 	}
-	if x.waste += waste; x.waste >= price*len(l.Partitions) {
+	x.waste += waste
+	if x.waste >= price*len(l.Partitions) {
 		x.wasteful = &Listing{Range: Range{strings.Clone(l.From), strings.Clone(l.To)}, Reverse: l.Reverse}
 		x.config.Wake()
 	}
@@ -56,7 +57,8 @@ func (x *Index) noteArrival(id ring.PartitionID, key string) {
 	if x.reading == nil || !x.reading.Has(key) {
 		return
 	}
-	if x.room -= len(key) + arrivalOverhead; x.room >= 0 {
+	x.room -= len(key) + arrivalOverhead
+	if x.room >= 0 {
 		x.arrivals.add(key, id)
 	}
 }
@@ -95,13 +97,15 @@ func (x *Index) Learn(source Source) error {
 
 // read adds the first keys of a listing. It returns the far end of the range of which it has all keys.
 func (e *entries) read(source Source, l Listing) (end string, err error) {
-	if end = l.To; l.Reverse {
+	end = l.To
+	if l.Reverse {
 		end = l.From
 	}
 	keys, room := min(roundKeys*len(l.Partitions), maxRoundKeys), roundBytes
 	err = source(l, keys, func(id ring.PartitionID, key string) bool {
 		if last := len(e.list) - 1; (keys <= 0 || room <= 0) && key != e.list[last].prefix {
-			if end = key; l.Reverse {
+			end = key
+			if l.Reverse {
 				end = e.list[last].prefix
 			}
 			end = strings.Clone(end)
@@ -145,7 +149,8 @@ func (x *Index) widen(r Range, round uint64) (wide Range) {
 	left := maxReplaced
 	if r.From != "" {
 		x.each(Range{To: r.From}, true, func(l *leaf) bool {
-			if left--; l.endsAfter(r.From) || l.round < round && left > 0 {
+			left--
+			if l.endsAfter(r.From) || l.round < round && left > 0 {
 				return true
 			}
 			wide.From = l.To
@@ -155,7 +160,8 @@ func (x *Index) widen(r Range, round uint64) (wide Range) {
 	left = maxReplaced
 	if r.To != "" {
 		x.each(Range{From: r.To}, false, func(l *leaf) bool {
-			if left--; l.From < r.To || l.round < round && left > 0 {
+			left--
+			if l.From < r.To || l.round < round && left > 0 {
 				return true
 			}
 			wide.To = l.From
