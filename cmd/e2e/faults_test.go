@@ -54,7 +54,7 @@ func conclude(t *testing.T, name string, reports []*faults.Report) {
 // firstKinds begin every run, so that transactions always meet a kill, a move and cut links.
 var firstKinds = []faults.Kind{faults.KillNode, faults.MovedCopies, faults.CutBoth}
 
-// TestFaults is the short form of the fault suite. It runs as many kinds of faults as fit into a minute. The seed is
+// TestFaults is the short form of the fault suite. It runs as many kinds of faults as fit into 100 s. The seed is
 // fixed, so that no run passes or fails by the faults that it draws. -seed and `make soak` select others.
 func TestFaults(t *testing.T) {
 	skipIfShort(t)
@@ -65,7 +65,7 @@ func TestFaults(t *testing.T) {
 	})...)
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
 	c := b.config(seeded.One(t, 1))
-	c.Duration = time.Minute
+	c.Duration = 100 * time.Second
 	c.RecoverWithin = 3 * time.Minute // on a busy machine
 	c.Plan = faults.Plan{HoldLeast: time.Second, HoldMost: 3 * time.Second, NoCoordinators: 5 * time.Second, Pause: 500 * time.Millisecond}
 	c.Plan.Kinds, c.Plan.First = chosen, firstKinds
