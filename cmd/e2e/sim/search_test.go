@@ -57,7 +57,8 @@ func simulate(t *testing.T, seed uint64, scenario func(*world), flags ...string)
 		inBubble(t, func() int { return runWorld(seed, *childDir, scenario) })
 	}
 	dir, err := filepath.Abs(filepath.Join(*reports, fmt.Sprint("sim-", t.Name(), "-", seed)))
-	if err = errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o750)); err != nil {
+	err = errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o750))
+	if err != nil {
 		return o, err
 	}
 	child := exec.CommandContext(t.Context(), os.Args[0], append([]string{
