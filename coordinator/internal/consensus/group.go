@@ -98,9 +98,6 @@ func Start(cfg *Options, d *Disk, m raft.FSM) (*Group, error) {
 			g.logger.Error("raft accepted an empty configuration")
 		}
 	}
-	if err := g.checkMember(cfg.ID); err != nil {
-		return nil, errors.Join(err, g.Close())
-	}
 	return g, nil
 }
 

@@ -24,12 +24,15 @@ func testLogger(id string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("c", id)
 }
 
-// startAlone starts a coordinator with an empty disk, and does not bootstrap it.
-func startAlone(t *testing.T) *Group {
+// startAlone starts a coordinator whose log has only these entries, and does not bootstrap it.
+func startAlone(t *testing.T, entries ...*raft.Log) *Group {
 	t.Helper()
 	d, err := OpenDisk(t.TempDir(), "c1", testLogger("c1"), nil)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, d.Close()) })
+	for _, entry := range entries {
+		require.NoError(t, d.log.StoreLog(entry))
+	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	g, err := Start(&Options{
@@ -39,6 +42,15 @@ func startAlone(t *testing.T) *Group {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, g.Close()) })
 	return g
+}
+
+// A new coordinator may restart while it receives the log. Its log then names only the others, which does not show a removal.
+func TestStartsBeforeItsLogNamesIt(t *testing.T) {
+	others := []raft.Server{{ID: "c2", Address: "127.0.0.1:0"}}
+	g := startAlone(t, &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(raft.Configuration{Servers: others})})
+	servers, err := g.Servers()
+	require.NoError(t, err)
+	require.Equal(t, others, servers)
 }
 
 func TestRaftHasNoPipelines(t *testing.T) {

@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -20,16 +19,6 @@ func (g *Group) Servers() ([]raft.Server, error) {
 		return nil, fmt.Errorf("coordinator: raft configuration: %w", err)
 	}
 	return f.Configuration().Servers, nil
-}
-
-// checkMember returns an error if this coordinator was removed. It compares only the id, because the address may have
-// changed: see peers and Readdress.
-func (g *Group) checkMember(id string) error {
-	servers, err := g.Servers()
-	if err != nil || len(servers) == 0 || slices.ContainsFunc(servers, func(s raft.Server) bool { return s.ID == raft.ServerID(id) }) {
-		return err
-	}
-	return fmt.Errorf("coordinator: %s is no longer a coordinator of its cluster", id)
 }
 
 // Bootstrap writes the first entry of the log, which names the voters. It returns raft.ErrCantBootstrap if the disk
