@@ -150,7 +150,7 @@ func (r *taker) askLog(ctx context.Context, mark *kringv1.BackupMark, at *kringv
 	}
 }
 
-// forgotten reports whether all nodes have restarted since an end, and the coordinators do not remember it although nobody has restored
+// forgotten reports whether all nodes have restarted since an end, and the coordinators do not remember it although no operator has restored
 // them. Their disks were then probably set back together.
 func (r *taker) forgotten(e end, at *kringv1.BackupPositions) bool {
 	restored := ring.Epoch(at.Partitions[0].GetEpoch()).Restores() != e.Positions[0].Restores

@@ -17,7 +17,7 @@ func (e *Evidence) settings(newest *ring.Table, f *Finding) ring.Settings {
 	ids := slices.DeleteFunc(slices.Sorted(maps.Keys(e.records)), func(id ring.NodeID) bool {
 		return !e.own(e.records[id]) || e.records[id].settings.Partitions == 0
 	})
-	for _, assumed := range []bool{false, true} { // what an operator assumes counts only if nobody knows better
+	for _, assumed := range []bool{false, true} { // what an operator assumes counts only if no member reports it
 		for _, id := range ids {
 			if r := e.records[id]; found.Partitions == 0 && r.assumed == assumed {
 				found = r.settings

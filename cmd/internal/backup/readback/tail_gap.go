@@ -60,7 +60,7 @@ func (t *Tail) beganAfter(id string) bool {
 }
 
 // CheckLosses returns a Stop if a loss that no operator has released lies between the keys of a reader and the newest backup that Base or
-// Follow has seen. A source that is still a standby catches up by itself, and Base waits for that.
+// Follow has seen. A source that is still a standby catches up automatically, and Base waits for that.
 func (t *Tail) CheckLosses(ctx context.Context, r Reading) error {
 	relays := t.base.Source != 0
 	losses := slices.DeleteFunc(slices.Clone(t.base.Losses), func(l archive.Loss) bool { return !l.Follows(r.Moment) || l.Source != 0 && relays })
