@@ -109,3 +109,25 @@ func TestMoveOfAnUnopenedPartitionWaits(t *testing.T) {
 	require.Equal(t, "waits: n1 has restarted", p.GetOperation().GetMessage())
 	require.Zero(t, p.GetEtaMillis())
 }
+
+// At the lowest rate, a sender needs 4 s for the fixed cost of each copy. The snapshots of five tiny copies are open.
+func TestRemainingTimeCountsEachFixedCostOnce(t *testing.T) {
+	for paid, want := range map[int]time.Duration{1: 20 * time.Second, 4: 8 * time.Second, 5: 4 * time.Second} {
+		m, open := newMover(5), accounts{}
+		for id := range 5 {
+			m.change(id, []ring.Replica{copyOn("n3")}, m.table.Partitions[id].InSync)
+			open[ring.PartitionID(id)] = []account{{sender: "n2", MoveAccount: &kringv1.MoveAccount{To: "n3", Begun: true}}}
+		}
+		m.now = m.now.Add(time.Duration(paid) * 4 * time.Second)
+		m.pace.setAccounts(open)
+		l := m.remaining()
+		l.Control.Rebalance, l.CopyCost = state.WithDefaults(&kringv1.Rebalance{NodeBytesPerSecond: 64 << 10}), 256<<10
+		for i := range l.Moves {
+			l.Moves[i].UnderWay = true
+		}
+		for id := range paid {
+			l.Under[ring.PartitionID(id)] = Share{Bytes: 1000, PerSecond: 100}
+		}
+		near(t, want, l.MillisLeft())
+	}
+}

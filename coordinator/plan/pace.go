@@ -119,9 +119,9 @@ func (p *Pace) perSecond(node ring.NodeID, from, now time.Time) float64 {
 	return float64(finished) / max(now.Sub(since), paceApart).Seconds()
 }
 
-// starts reports whether the present moves began so recently that there is no estimate yet.
-func (p *Pace) starts(now time.Time) bool {
+// age returns for how long the present moves have run since from, and at least paceApart.
+func (p *Pace) age(from, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return now.Sub(p.begun) < paceFirst
+	return max(min(now.Sub(p.begun), now.Sub(from)), paceApart)
 }

@@ -51,16 +51,24 @@ func (l *Remaining) millisOf(op *kringv1.Operation, s Share) uint64 {
 // While large copies move, the bytes set the pace. While small ones move, their number does, and the byte rate says
 // nothing about large copies to come. Those still take at least the time that the rate limit demands.
 func (l *Remaining) millis(s Share, node ring.NodeID, from time.Time) uint64 {
-	if l.Pace == nil || s.Copies == 0 || l.Control.Rebalance.GetPaused() || l.Pace.starts(l.Now) {
+	if l.Pace == nil || s.Copies == 0 || l.Control.Rebalance.GetPaused() || l.Pace.age(time.Time{}, l.Now) < paceFirst {
 		return 0
 	}
 	copyRate, byteRate, cost := l.Pace.perSecond(node, from, l.Now), float64(s.PerSecond), float64(l.CopyCost)
+	// A sender counts the cost of a copy with its first chunk. At a low rate, that is most of the time of a small copy.
+	paid := 0.0
+	for i := range l.Moves {
+		if m := &l.Moves[i]; l.hasPaid(m) && (node == "" || m.touches(node)) {
+			paid++
+		}
+	}
+	unpaid, payRate := max(float64(s.Copies)-paid, 0), copyRate+paid/l.Pace.age(from, l.Now).Seconds()
 	var seconds float64
 	switch {
 	case byteRate > copyRate*cost:
-		seconds = (float64(s.Bytes) + float64(s.Copies)*cost) / (byteRate + copyRate*cost)
+		seconds = (float64(s.Bytes) + unpaid*cost) / (byteRate + payRate*cost)
 	case copyRate > 0:
-		seconds = float64(s.Copies) / copyRate
+		seconds = max(unpaid, 1) / payRate
 	default:
 		return 0
 	}
@@ -77,6 +85,9 @@ func (l *Remaining) millis(s Share, node ring.NodeID, from time.Time) uint64 {
 	}
 	return millis
 }
+
+// hasPaid reports whether the cost of a move's copy has been counted against the rate.
+func (l *Remaining) hasPaid(m *Move) bool { return m.UnderWay && l.Under[m.Partition].Bytes > 0 }
 
 // accountOf returns the account of a move, or nil.
 func (l *Remaining) accountOf(m *Move) *kringv1.MoveAccount {
@@ -98,16 +109,18 @@ func (l *Remaining) leftOf(m *Move) uint64 {
 // if node is empty. The limit does not hold for a move that hurries, nor for the entries that a joiner gets because of new writes.
 func (l *Remaining) sendingMillis(node ring.NodeID) uint64 {
 	var bytes busiest
+	owes := map[ring.NodeID]uint64{} // a sender pays for a chunk after it has sent it, and the end of each snapshot waits for that
 	for i := range l.Moves {
 		m := &l.Moves[i]
 		if m.To.IsZero() || node != "" && !m.touches(node) {
 			continue
 		}
 		switch a, sender := l.accountOf(m), l.Table.Partitions[m.Partition].Primary.Node; {
-		case !a.GetBegun():
+		case !a.GetBegun() || !l.hasPaid(m):
 			bytes.add(sender, l.leftOf(m)+l.CopyCost)
 		case a.GetHurryBytesPerSecond() == 0:
-			bytes.add(sender, a.GetCopyBytes())
+			bytes.add(sender, a.GetCopyBytes()+l.CopyCost-owes[sender])
+			owes[sender] = l.CopyCost
 		}
 	}
 	return EtaMillis(bytes.most, l.Control.Rebalance.GetNodeBytesPerSecond())
