@@ -45,9 +45,9 @@ func (n *Node) takePart(ctx context.Context) error {
 	return err
 }
 
-// staysMember registers this node again whenever a partition map does not contain it. If the node was removed, the
-// coordinators refuse the registration, and staysMember calls expel with the error: the node's data is never needed
-// again. If the coordinators were set back, the node becomes a member again.
+// staysMember registers this node again whenever a partition map does not name this process. If the node was removed, or another
+// process has taken its place, the coordinators refuse the registration. staysMember then calls expel with the error.
+// If the coordinators were set back, the node becomes a member again.
 func (n *Node) staysMember(ctx context.Context, expel context.CancelCauseFunc) {
 	for {
 		select {
@@ -155,7 +155,7 @@ func (n *Node) take(t *ring.Table) {
 	if t.Version < n.minVersion || n.outdated(t.Version) {
 		return
 	}
-	if t.Formed() && t.Member(n.cfg.ID) == nil {
+	if t.Formed() && (!t.Holds(n.self()) || t.Member(n.cfg.ID).Boot > n.cfg.Store.Identity().Boot) {
 		wake(n.unnamed)
 	}
 	changed, retired := changedPartitions(n.table.Load(), t), retiredSince(n.table.Load(), t)
