@@ -19,7 +19,6 @@ var summaryRows = []struct{ title, step string }{
 	{"listings of a prefix with ten keys", prefix64},
 	{"transfers between two keys", Transfer64},
 	{"writes of 16 KiB", Put16K},
-	{"reads of 256 KiB", Get256K},
 }
 
 // Summary returns a Markdown table with the main throughputs of Kring's two clients and of etcd, and the conditions of the
