@@ -137,7 +137,7 @@ func (b *Backups) Settings(ctx context.Context) (api.Settings, api.Limits, error
 	if err == nil {
 		err = b.get(ctx, api.ClusterPath, &cluster)
 	}
-	return cluster.Settings, rebalance.Settings, err
+	return cluster.Settings, rebalance.Editable(), err
 }
 
 // SetLimits replaces the limits for transfers.
