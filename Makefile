@@ -6,6 +6,7 @@
 #   make race    the concurrent packages under the race detector
 #   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
 #   make sim-cluster  whole clusters on virtual time, with overlapping faults (SEEDS=20 FIRST=1)    make sim-large  the same with 100 nodes
+#   make sim-pairs    each pair of recoveries, beside a continuous backup and a standby
 #   make search   all seeded searches, with new seeds: DURATION=1h
 #   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date, the dashboard's
 #                 types; needs npm
@@ -54,7 +55,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test test-all sim sim-cluster sim-large search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: run build test test-all sim sim-cluster sim-pairs sim-large search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 run: build
 	$(BIN)/kring dev --demo
@@ -93,6 +94,10 @@ SIM_CLUSTER := $(GO) test -vet=off -tags sim -ldflags=-checklinkname=0 -timeout 
 sim-cluster: SEEDS = 20
 sim-cluster:
 	$(SIM_CLUSTER) -run '^TestCluster$$' -seeds $(SEEDS) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
+
+sim-pairs: SEEDS =
+sim-pairs:
+	$(SIM_CLUSTER) -run '^TestPairs$$' $(if $(SEEDS),-seeds $(SEEDS)) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
 
 sim-large:
 	$(SIM_CLUSTER) -run '^TestLargeCluster$$' -nodes $(or $(NODES),100) -reports $(REPORTS) $(TEST_FLAGS)

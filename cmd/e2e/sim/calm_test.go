@@ -13,6 +13,7 @@ import (
 func calmOperations() acts {
 	return acts{"operation", map[string]act{
 		"predicted-drain": predictedDrain, "damage-stray-copy": damageStrayCopy, "outrun-drain": outrunDrain, "repair-beside-drain": repairBesideDrain,
+		"small-disk-drain": smallDiskDrain,
 	}}
 }
 
@@ -33,7 +34,7 @@ func predictedDrain(c *cluster, begun func()) {
 	if !c.check(progress, err == nil, "the dry run of a drain of %s fails: %v", s, err) {
 		return
 	}
-	began := time.Now()
+	began, installs := time.Now(), c.history.installs.Load()
 	o, err := ask(c.world, func(ctx context.Context) (*api.Operation, error) { return c.rest.Start(ctx, request, "predicted") })
 	if !c.check(progress, err == nil, "the drain of %s does not begin: %v", s, err) {
 		return
@@ -59,9 +60,10 @@ func predictedDrain(c *cluster, begun func()) {
 	c.say("predicted: %d copies in %d ms; moved: %+v", plan.Copies, plan.DurationMillis, *o.Moved)
 	c.check(cost, o.Moved.Copies <= plan.Copies*3/2+2, "the dry run has announced %d copies, and %d have moved", plan.Copies, o.Moved.Copies)
 	const factor, slack = 3, 5 * time.Second
+	spared := int(c.history.installs.Load()-installs) < o.Moved.Copies // some copies have needed no snapshot
 	for at, left := range promised {
 		took := o.Ended.Sub(at)
-		c.check(truth, took <= factor*left+slack && left <= factor*took+slack,
+		c.check(truth, took <= factor*left+slack && (spared || left <= factor*took+slack),
 			"%v after its start, a drain has announced %v more, and has taken %v", at.Sub(began), left, took)
 	}
 }

@@ -63,6 +63,7 @@ type cluster struct {
 	readOnly   promise
 	claims     map[string]claim // what commands have promised, by setting
 	eventsLost bool             // the coordinators were restored
+	held       bool             // a standby that may have stopped before a loss of its source
 	operators  int              // that run a command now
 	recovering bool             // a recovery keeps them from further ones
 
@@ -182,6 +183,9 @@ func (c *cluster) notWhole() error {
 			return fmt.Errorf("%s is not ready", s)
 		}
 	}
+	if c.held { // it is degraded for that reason
+		return c.notInSync()
+	}
 	missing, err := ask(c.world, func(ctx context.Context) (string, error) {
 		ok, missing, err := c.rest.Health(ctx)
 		if !ok {
@@ -202,6 +206,12 @@ func (c *cluster) notWhole() error {
 		}
 	}
 	return nil
+}
+
+func (c *cluster) notInSync() error {
+	return ofDocument(c, api.RingPath, func(table *api.Ring) (any, bool) {
+		return table.Partitions, slices.ContainsFunc(table.Partitions, func(p api.Partition) bool { return len(p.InSync) != c.replicas })
+	}).err()
 }
 
 // node returns what the coordinators say of a node; nil: it is no member.

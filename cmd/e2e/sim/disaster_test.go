@@ -5,10 +5,15 @@ package sim
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"slices"
+	"testing/synctest"
 	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
@@ -21,6 +26,7 @@ type protection struct {
 	ledger          *ledger
 	target          string
 	backup, applier *job
+	printed         [][]string // the commands that kring recover has printed, the newest first
 }
 
 func (c *cluster) protect(kept *ledger) *protection {
@@ -64,19 +70,77 @@ func (p *protection) awaitStandby() {
 	})
 }
 
-// undergoDisasters runs two recoveries in a row. After each, all keys must be back that the backup had before.
-func (p *protection) undergoDisasters() {
-	c, all := p.source, disasters(p)
-	names := all.some(c.world, 100)
-	for range 2 {
+// awaitSaved adds keys to the ledger, and waits until the backup has them.
+func (p *protection) awaitSaved() {
+	if !p.standby.held {
 		p.awaitStandby()
-		all.try(c, names...)
+		return
+	}
+	p.ledger.add(p.source, 10)
+	written := time.Now()
+	p.source.await("the backup has all keys", func() error {
+		status, err := ask(p.source.world, p.source.rest.Cluster)
+		if err == nil && (status.Backups == nil || len(status.Backups.Streams) == 0 || !status.Backups.Streams[0].Saved.After(written)) {
+			return fmt.Errorf("the status has %+v", status.Backups)
+		}
+		return err
+	})
+}
+
+// undergo runs recoveries in a row. The next one may come before the operator has brought the keys back. In the end, the source and the
+// standby must have all keys that the backup has ever had.
+func (p *protection) undergo(names ...string) {
+	c := p.source
+	for i, name := range names {
+		p.awaitSaved()
+		disasters(p).try(c, name)
 		c.heal()
+		if !p.standby.held || i == len(names)-1 || c.chance(30) {
+			p.bringKeysBack()
+			p.ledger.audit(c)
+		}
 		p.standby.heal()
-		p.ledger.audit(c)
 	}
 	p.awaitStandby()
 	switches(p).try(c, switches(p).some(c.world, 100)...)
+}
+
+// bringKeysBack runs the commands that Kring has printed after losses. The standby then follows again.
+func (p *protection) bringKeysBack() {
+	if !p.standby.held {
+		return
+	}
+	c := p.source
+	c.sleep(c.between(0, 20*time.Second)) // the operator reads the manual, and the jobs keep running
+	for _, step := range p.printed {
+		for _, next := range c.insist(step).commands() { // the restore names the command that ends the hold on its moment
+			c.insist(next)
+		}
+	}
+	p.awaitSaved()
+	for _, step := range c.insist(words("backup list %s", p.target)).commands() {
+		c.insist(step)
+	}
+	p.printed, p.standby.held = nil, false
+}
+
+// pairs returns each ordered pair of disasters.
+func pairs() (all [][]string) {
+	names := slices.Sorted(maps.Keys(disasters(nil).all))
+	for _, first := range names {
+		for _, second := range names {
+			all = append(all, []string{first, second})
+		}
+	}
+	return all
+}
+
+// undergoPair is a short scenario without storms. Consecutive seeds take the pairs in turn.
+func (w *world) undergoPair() {
+	c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 8, Replicas: 2, MinInSync: 2})
+	p := c.protect(c.newLedger())
+	c.observe()
+	p.undergo(pairs()[w.seed%uint64(len(pairs()))]...)
 }
 
 func disasters(p *protection) acts {
@@ -84,6 +148,8 @@ func disasters(p *protection) acts {
 	all := map[string]act{
 		"lost-copies":         func(_ *cluster, begun func()) { p.loseCopies(begun) },
 		"wrong-delete":        func(_ *cluster, begun func()) { p.deleteByMistake(begun) },
+		"older-disks":         func(c *cluster, begun func()) { p.setDisksBack(c, begun); p.standby.held = true },
+		"standby-older-disks": ofStandby(p.setDisksBack),
 		"standby-lost-copies": ofStandby(func(c *cluster, begun func()) { c.destroyPartition(begun) }),
 	}
 	for _, name := range []string{"blackout", "restore-coordinators", "rebuild-coordinators"} {
@@ -96,10 +162,7 @@ func disasters(p *protection) acts {
 // kring recover, and the partitions that this has announced as lost.
 func (c *cluster) destroyPartition(begun func()) (r result, announced []uint32) {
 	begun()
-	if len(c.holders()) <= c.replicas { // kring recover needs a node that runs
-		c.admit(c.add(identity.Node))
-		c.heal()
-	}
+	c.growTo(c.replicas + 1) // kring recover needs a node that runs
 	c.awaitRest()
 	var lost []*server
 	c.await("the partition map", func() error {
@@ -135,23 +198,40 @@ func (c *cluster) destroyPartition(begun func()) (r result, announced []uint32) 
 
 func (p *protection) loseCopies(begun func()) {
 	c := p.source
+	absent := need(p.ledger.missing(c))
 	recovered, announced := c.destroyPartition(begun)
 	missing, err := p.ledger.missing(c)
 	c.check(progress, err == nil, "the keys cannot be read after kring recover: %v", err)
 	for _, key := range missing {
 		id := uint32(ring.PartitionOf([]byte(key), c.shape.Partitions))
-		c.check(safety, slices.Contains(announced, id), "%s of partition %d is lost, and kring recover has announced only %v", key, id, announced)
+		c.check(safety, slices.Contains(announced, id) || slices.Contains(absent, key),
+			"%s of partition %d is lost, and kring recover has announced only %v", key, id, announced)
 	}
-	c.sleep(c.between(0, 20*time.Second)) // the operator reads the manual, and the jobs keep running
-	steps := recovered.commands()
-	if len(steps) == 0 {
-		steps = [][]string{words("restore %s --merge", p.target)}
-	}
-	for _, step := range steps {
-		// The restore names the command that ends the hold on its moment. The standby then follows again.
-		for _, next := range c.insist(step).commands() {
-			c.insist(next)
+	c.check(truth, len(recovered.commands()) > 0, "kring recover has printed no restore: %s", recovered.output)
+	p.printed, p.standby.held = append(recovered.commands(), p.printed...), true
+}
+
+// setDisksBack restarts a whole cluster from snapshots of its disks, which lack the newest keys.
+func (p *protection) setDisksBack(c *cluster, begun func()) {
+	begun()
+	c.awaitRest()
+	defer c.hold(c.servers...)()
+	dirs, files := map[*server]string{}, map[*server]*vfs.MemFS{}
+	synctest.Wait() // no write to a real file is in progress
+	for _, s := range c.servers {
+		dirs[s], files[s] = s.dir, s.files.CrashClone(vfs.CrashCloneCfg{})
+		if s.role == identity.Coordinator {
+			dirs[s] = s.copyOfDir()
 		}
+	}
+	p.awaitSaved()
+	for _, s := range c.servers {
+		s.kill()
+		s.dir, s.files = dirs[s], files[s]
+	}
+	c.last()
+	for _, s := range c.servers {
+		s.start()
 	}
 }
 
@@ -163,7 +243,7 @@ func (p *protection) deleteByMistake(begun func()) {
 	c.insist(words("del --prefix %s1", ledgerPrefix))
 	c.await("the standby deletes the keys too", func() error {
 		missing, err := p.ledger.missing(p.standby)
-		if err == nil && len(missing) == 0 {
+		if err == nil && len(missing) == 0 && !p.standby.held {
 			return errors.New("it has all")
 		}
 		return err

@@ -39,10 +39,10 @@ func (a acts) some(w *world, percent int) (names []string) {
 
 // try runs one of the named acts, and reports whether it was possible.
 func (a acts) try(c *cluster, names ...string) (possible bool) {
-	if len(names) == 0 {
+	name := pick(c.world, names...)
+	if name == "" {
 		return false
 	}
-	name := pick(c.world, names...)
 	a.all[name](c, func() {
 		c.say("%s%s %s", c.prefix, a.kind, name)
 		c.outcome.Counts[a.kind+" "+name]++
@@ -76,7 +76,8 @@ func (w *world) explore() {
 	kept.audit(c)
 	c.checkSpace(kept, load)
 	if p != nil {
-		p.undergoDisasters()
+		names := disasters(p).some(w, 100)
+		p.undergo(pick(w, names...), pick(w, names...))
 	}
 }
 
@@ -129,7 +130,9 @@ func (c *cluster) heal() {
 	for _, undo := range c.afterHealing {
 		undo()
 	}
-	c.insist(words("wait --healthy"))
+	if !c.held {
+		c.insist(words("wait --healthy"))
+	}
 	c.say("the %scluster is whole", c.prefix)
 	for _, name := range slices.Sorted(maps.Keys(c.claims)) {
 		c.verify("since then, "+name, c.claims[name])

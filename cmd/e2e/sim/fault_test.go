@@ -120,7 +120,7 @@ func brokenDisk(set func(d *disk, broken bool)) act {
 // fillDisk leaves free space on either side of the limits in docs/troubleshooting.md.
 func fillDisk(c *cluster, begun func()) {
 	controlling([]identity.Role{identity.Node}, func(s *server) {
-		s.disk.taken.Store(diskBytes - bytesIn(s.files) - pick[int64](c.world, 300, 200, 100, 40)<<20)
+		s.leaveFree(pick[int64](c.world, 300, 200, 100, 40) * spaceUnit)
 		c.last()
 		s.disk.taken.Store(0)
 	})(c, begun)
@@ -203,12 +203,10 @@ func startTwin(c *cluster, begun func()) {
 		if s.arrives {
 			return
 		}
-		twin := &server{machine: &machine{ip: c.newAddress()}, cluster: c, id: s.id, role: s.role, zone: s.zone, mayEnd: 1}
-		twin.emptyDisk()
+		twin := s.newTwin()
 		if s.role == identity.Node {
-			c.fragile, s.mayEnd, s.arrives = true, s.mayEnd+1, true // if the node were removed, its twin would join
+			c.fragile, s.arrives = true, true // if the node were removed, its twin would join
 			defer func() { s.arrives = false }()
-			c.later = append(c.later, func() { c.afterTwin(s, twin) })
 		}
 		if c.chance(50) {
 			mend := c.network.Isolate(s.ip)
@@ -222,15 +220,9 @@ func startTwin(c *cluster, begun func()) {
 	})(c, begun)
 }
 
-// afterTwin gives a node an empty disk if its twin has taken over.
-func (c *cluster) afterTwin(s, twin *server) {
-	c.await("the address of "+s.id, func() error {
-		n, err := c.node(s.id)
-		if n != nil && !s.leaves && n.Address == twin.address(grpcPort) {
-			s.kill()
-			c.refill(s)
-		}
-		return err
-	})
-	s.mayEnd--
+func (s *server) newTwin() *server {
+	twin := &server{machine: &machine{ip: s.cluster.newAddress()}, cluster: s.cluster, id: s.id, role: s.role, zone: s.zone, mayEnd: 1}
+	twin.emptyDisk()
+	s.twinned = true
+	return twin
 }

@@ -24,6 +24,7 @@ const (
 type history struct {
 	restored    atomic.Bool  // the coordinators are being restored
 	resetsUntil atomic.Int64 // Unix nanoseconds: after that
+	installs    atomic.Int64 // of snapshots
 
 	mu   sync.Mutex
 	lost map[string]map[string]time.Time // by partition and node

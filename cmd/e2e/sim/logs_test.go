@@ -70,6 +70,7 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 	r.Attrs(func(a slog.Attr) bool {
 		line.WriteString("; " + a.String())
 		if r.Message == installed && a.Key == "partition" {
+			h.history.installs.Add(1)
 			h.history.noteLoss(h.member, a.Value.String())
 		}
 		return true

@@ -85,12 +85,18 @@ func (c *cluster) admit(s *server) {
 	s.arrives = true
 	s.start()
 	c.later = append(c.later, c.beside(func() {
-		c.await(s.id+" joins", func() error {
-			wrong, err := c.ofNode(s, func(*api.Node) bool { return false })()
-			return errors.Join(err, errorOf(wrong))
-		})
+		c.await(s.id+" joins", c.ofNode(s, func(*api.Node) bool { return false }).err)
 		s.arrives = false
 	}))
+}
+
+// growTo adds nodes until so many may have copies.
+func (c *cluster) growTo(nodes int) {
+	for len(c.holders()) < nodes {
+		c.causes++
+		c.admit(c.add(identity.Node))
+		c.heal()
+	}
 }
 
 func join(c *cluster, begun func()) {
@@ -118,6 +124,7 @@ func drain(c *cluster, begun func()) {
 }
 
 func (c *cluster) undrain(s *server) {
+	c.causes++
 	c.achieve(words("undrain %s", s.id), c.ofNode(s, func(n *api.Node) bool { return n.State == "draining" }))
 	s.drains = false
 }
@@ -139,10 +146,7 @@ func (c *cluster) dismiss(s *server, args []string, wait bool) {
 	}
 	c.insist(args, "has not ended", "already", "no node", "no member")
 	c.later = append(c.later, func() {
-		c.await(s.id+" leaves", func() error {
-			wrong, err := gone()
-			return errors.Join(err, errorOf(wrong))
-		})
+		c.await(s.id+" leaves", claim(gone).err)
 		c.retire(s)
 	})
 }

@@ -83,18 +83,24 @@ func simulate(t *testing.T, seed uint64, scenario func(*world), flags ...string)
 }
 
 // TestCluster runs the seeds. A seed decides the shape of the cluster and what is tried, but not how goroutines are scheduled.
-func TestCluster(t *testing.T) {
+func TestCluster(t *testing.T) { search(t, "sim-cluster", 2, (*world).explore) }
+
+// TestPairs runs each pair of recoveries once, beside a continuous backup and a standby.
+func TestPairs(t *testing.T) { search(t, "sim-pairs", uint64(len(pairs())), (*world).undergoPair) }
+
+// search runs a scenario with each seed. target is that of make.
+func search(t *testing.T, target string, seeds uint64, scenario func(*world)) {
 	var mu sync.Mutex
 	var runs errgroup.Group
 	runs.SetLimit(*workers)
 	total := outcome{Counts: map[string]int{}}
-	first, count := seeded.Range(1, 2)
+	first, count := seeded.Range(1, seeds)
 	for seed := first; seed < first+count; seed++ {
 		runs.Go(func() error {
 			if t.Failed() && *stop {
 				return nil
 			}
-			o, err := simulate(t, seed, (*world).explore)
+			o, err := simulate(t, seed, scenario)
 			mu.Lock()
 			defer mu.Unlock()
 			total.cpu, total.Simulated = total.cpu+o.cpu, total.Simulated+o.Simulated
@@ -103,7 +109,7 @@ func TestCluster(t *testing.T) {
 			}
 			fmt.Printf("seed %d: %d violations in %.0f simulated s, %.1f s of CPU time\n", seed, len(o.Violations), o.Simulated.Seconds(), o.cpu.Seconds())
 			if len(o.Violations) > 0 {
-				t.Errorf("seed %d:\n%s\ntimeline and logs: %s\nrepeat: make sim-cluster FIRST=%[1]d SEEDS=1", seed, strings.Join(o.Violations, "\n"), o.dir)
+				t.Errorf("seed %d:\n%s\ntimeline and logs: %s\nrepeat: make %s FIRST=%[1]d SEEDS=1", seed, strings.Join(o.Violations, "\n"), o.dir, target)
 			}
 			return err
 		})

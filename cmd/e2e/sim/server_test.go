@@ -44,6 +44,7 @@ type server struct {
 	since  time.Time // when the last process began or ended
 	mayEnd int       // how many reasons its process has to end on its own
 
+	twinned   bool      // a second process may have replaced its directory
 	busy      bool      // a fault or a recovery controls its process
 	troubles  int       // faults that it has now
 	calmSince time.Time // when the last one ended
@@ -106,6 +107,11 @@ func (s *server) exited(r *run, err error, asked bool) {
 		return
 	}
 	s.cluster.say("%s has ended: %v", s, err)
+	if s.twinned && !s.leaves && strings.Contains(fmt.Sprint(err), "until another one replaced it") { // the operator follows that message
+		s.end(allKept)
+		s.cluster.refill(s)
+		return
+	}
 	s.cluster.check(safety, s.mayEnd > 0 || s.leaves || asked && (err == nil || s.troubles > 0), "%s has ended without a cause: %v", s, err)
 	s.end(allKept)
 	s.cluster.sleep(restartAfter)
@@ -195,7 +201,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 	switch s.role {
 	case identity.Coordinator:
 		config := member.CoordinatorConfig{
-			Common: common, Data: s.dir, Listen: s.address(grpcPort), Raft: s.address(raftPort), DiskFault: p.logFault,
+			Common: common, Data: s.dir, Listen: s.address(grpcPort), Raft: s.address(raftPort), DiskFault: p.logFault, MinDiskFree: 2 * diskReserve,
 			BootstrapCoordinators: c.shape.Coordinators, BootstrapNodes: c.shape.Nodes, BootstrapToken: token, OutAfter: c.shape.OutAfter,
 			Partitions: c.shape.Partitions, Replicas: c.shape.Replicas, MinInSync: c.shape.MinInSync, GroupSize: c.shape.GroupSize,
 		}
@@ -220,8 +226,14 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 	}
 }
 
-// smallFiles makes a store flush and compact within a short run. The disk in memory copies a whole file at each sync. The reserve is
-// that of the default sizes.
+// spaceUnit stands for one MiB in the limits of disk space that the manual names, so that a short run can fill a disk.
+const spaceUnit, diskReserve = 16 << 10, 128 * spaceUnit
+
+// smallFiles makes a store flush and compact within a short run. The disk in memory copies a whole file at each sync.
 func smallFiles(o *store.Options) {
-	o.SegmentBytes, o.MemTableBytes, o.FlushBytes, o.ReserveBytes = 64<<10, 256<<10, 128<<10, 128<<20
+	o.SegmentBytes, o.MemTableBytes, o.FlushBytes = 64<<10, 256<<10, 128<<10
+	o.ReserveBytes, o.RetainBytes = diskReserve, 64*spaceUnit
 }
+
+// leaveFree lets other programs fill a node's disk, but for so many bytes.
+func (s *server) leaveFree(bytes int64) { s.disk.taken.Store(diskBytes - bytesIn(s.files) - bytes) }

@@ -34,6 +34,7 @@ func (c *cluster) writeHot(number int) {
 
 // beginSlowDrain drains a follower of the hot partition at the lowest limits, and waits until that copy moves. It returns the partition.
 func (c *cluster) beginSlowDrain() api.Partition {
+	c.growTo(c.replicas + 1)
 	c.awaitRest()
 	for i := range hotKeys {
 		c.writeHot(i)
@@ -45,7 +46,7 @@ func (c *cluster) beginSlowDrain() api.Partition {
 	}))
 	p := location.Partition
 	s := c.server(p.InSync[slices.IndexFunc(p.InSync, func(r api.Replica) bool { return r != p.Primary })].Node)
-	s.drains = true
+	s.drains, c.causes = true, c.causes+1
 	c.insist(words("drain %s", s.id))
 	c.later = append(c.later, func() {
 		c.limit(64<<20, 8)
@@ -65,39 +66,64 @@ func (c *cluster) awaitTransfer(goal string, is func(*api.Transfer) bool) {
 	})
 }
 
-// outrunDrain writes to a moving partition at twice the rate limit. The move must end, and the status must name the cause meanwhile.
-func outrunDrain(c *cluster, begun func()) {
-	if c.spare() == nil {
-		return
-	}
-	begun()
-	before, ended, warned := c.beginSlowDrain(), false, false
+// writeUntilMoved writes so many bytes a second to the hot partition, until it has a new copy. Meanwhile it keeps calling look.
+func (c *cluster) writeUntilMoved(before *api.Partition, rate time.Duration, look func()) {
+	ended := false
 	writer := c.beside(func() {
 		for i := 0; !ended; i++ {
 			c.writeHot(i)
-			c.sleep(time.Second * hotValueBytes / (2 * lowestRate))
+			c.sleep(time.Second * hotValueBytes / rate)
 		}
 	})
 	c.await("the new copy of the hot partition catches up", func() error {
-		status, err := ask(c.world, c.rest.Cluster)
-		warned = warned || err == nil && slices.ContainsFunc(status.Concerns, func(one api.Concern) bool { return one.Kind == string(concern.MovesOutrun) })
+		look()
 		table, err := get[api.Ring](c, api.RingPath)
-		if err == nil && !slices.ContainsFunc(table.Partitions[before.ID].InSync, func(r api.Replica) bool { return !before.Holds(r.Node) }) {
+		if err == nil && !slices.ContainsFunc(table.Partitions[before.ID].InSync, func(r api.Replica) bool {
+			return !slices.Contains(before.InSync, r)
+		}) {
 			return fmt.Errorf("it is %+v", table.Partitions[before.ID])
 		}
 		return err
 	})
 	ended = true
 	writer()
+}
+
+// outrunDrain writes to a moving partition at twice the rate limit. The move must end, and the status must name the cause meanwhile.
+func outrunDrain(c *cluster, begun func()) {
+	begun()
+	before, warned := c.beginSlowDrain(), false
+	c.writeUntilMoved(&before, 2*lowestRate, func() {
+		status, err := ask(c.world, c.rest.Cluster)
+		warned = warned || err == nil && slices.ContainsFunc(status.Concerns, func(one api.Concern) bool { return one.Kind == string(concern.MovesOutrun) })
+	})
 	c.check(truth, warned, "writes have outrun the rate limit of a move, and the status has not said so")
+}
+
+// smallDiskDrain writes so fast that a move at its limit would fill its sender's disk. The move must end in one attempt before that.
+func smallDiskDrain(c *cluster, begun func()) {
+	begun()
+	before := c.beginSlowDrain()
+	sender := c.server(before.Primary.Node)
+	sender.leaveFree(5 * diskReserve)
+	defer sender.disk.taken.Store(0)
+	c.writeUntilMoved(&before, 8*lowestRate, func() {
+		free := diskBytes - bytesIn(sender.files) - sender.disk.taken.Load()
+		c.check(cost, free >= diskReserve, "a slow move has left %d bytes free on the disk of %s", free, sender)
+		moves, err := ask(c.world, c.rest.Rebalance)
+		c.check(progress, err == nil && !slices.ContainsFunc(moves.Transfers, func(t api.Transfer) bool {
+			return t.Account != nil && t.Account.Abandoned > 0
+		}), "a move that advances has started over: %v", err)
+	})
 }
 
 // repairBesideDrain removes a dead node while a slow move has the only place of two nodes. Each re-replication must begin without it.
 func repairBesideDrain(c *cluster, begun func()) {
-	if len(c.holders()) < c.replicas+2 || !c.mayLoseData() {
+	if !c.mayLoseData() {
 		return
 	}
 	begun()
+	c.growTo(c.replicas + 2)
 	hot := c.beginSlowDrain()
 	table := need(get[api.Ring](c, api.RingPath))
 	s := pick(c.world, slices.DeleteFunc(c.of(identity.Node), func(s *server) bool {

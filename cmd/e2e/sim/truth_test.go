@@ -24,6 +24,12 @@ const noticeWithin = 6 * time.Second
 // answered.
 type claim func() (wrong string, err error)
 
+// err returns nil if the claim holds.
+func (holds claim) err() error {
+	wrong, err := holds()
+	return errors.Join(err, errorOf(wrong))
+}
+
 func errorOf(wrong string) error {
 	if wrong == "" {
 		return nil

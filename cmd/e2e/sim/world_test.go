@@ -27,6 +27,7 @@ import (
 // without further locks. Members never take mu.
 type world struct {
 	mu            sync.Mutex
+	seed          uint64
 	random        *rand.Rand
 	dir           string // for real files
 	began         time.Time
@@ -48,7 +49,7 @@ func runWorld(seed uint64, dir string, scenario func(*world)) int {
 	failed, fail := context.WithCancel(context.Background())
 	defer fail()
 	w := &world{
-		random: rand.New(rand.NewPCG(seed, 0)), dir: filepath.Join(dir, "files"), began: time.Now(), fail: fail,
+		seed: seed, random: rand.New(rand.NewPCG(seed, 0)), dir: filepath.Join(dir, "files"), began: time.Now(), fail: fail,
 		outcome: outcome{Counts: map[string]int{}},
 	}
 	w.network = memnet.New(w.between(100*time.Microsecond, time.Millisecond))

@@ -38,7 +38,8 @@ type CoordinatorConfig struct {
 	// How long a node may be silent, hung or down; 0: the defaults. See coordinator.Config.
 	SilentAfter, HungAfter, OutAfter time.Duration
 
-	DiskFault coordinator.DiskFault // nil: none
+	DiskFault   coordinator.DiskFault // nil: none
+	MinDiskFree uint64                // bytes; 0: the default
 }
 
 // NewCoordinator opens a coordinator.
@@ -86,6 +87,7 @@ func NewCoordinator(c CoordinatorConfig) (_ *Member, err error) {
 	}
 	config.SilentAfter = cmp.Or(max(c.SilentAfter, 0), config.SilentAfter)
 	config.HungAfter = cmp.Or(max(c.HungAfter, 0), config.HungAfter)
+	config.MinDiskFree = cmp.Or(c.MinDiskFree, config.MinDiskFree)
 	config.OutAfter = cmp.Or(max(c.OutAfter, 0), config.OutAfter)
 	config.DialOptions, config.Logger, config.Registry = c.Security.DialOptions(identity.Coordinator, identity.Node), c.Logger, registry
 	config.GRPCOptions, config.Secure = c.Security.ServerOptions(), c.Security.File != nil && !c.Security.AcceptPlain

@@ -1,0 +1,40 @@
+//go:build sim
+
+package sim
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/gateway/api"
+)
+
+// This file has short scenarios for cases that random runs reach only rarely.
+
+// play runs a scenario in a small cluster. The cluster must heal afterwards, and have all its keys.
+func play(t *testing.T, coordinators int, scenario func(*cluster)) {
+	o, err := simulate(t, 1, func(w *world) {
+		c := w.newCluster("", shape{Coordinators: coordinators, Nodes: 4, Gateways: 1, Partitions: 8, Replicas: 3, MinInSync: 2})
+		kept := c.newLedger()
+		c.causes += 3
+		scenario(c)
+		c.heal()
+		kept.audit(c)
+	})
+	require.NoError(t, err)
+	require.Empty(t, o.Violations, o.dir)
+}
+
+// A node that was cut off while its twin took over must end, and name the remedy.
+func TestReplacedNodeEnds(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		s := c.of(identity.Node)[0]
+		defer c.network.Isolate(s.ip)()
+		twin := s.newTwin()
+		twin.start()
+		defer twin.kill()
+		c.await("the twin takes over", c.ofNode(s, func(n *api.Node) bool { return n.Address != twin.address(grpcPort) }).err)
+	})
+}
