@@ -90,6 +90,22 @@ func TestDamagedStrayCopy(t *testing.T) {
 	})
 }
 
+// A copy that moves away during a check gets no more entries, so no replica can be compared with it. That is no finding.
+func TestCheckSkipsACopyThatMovesAway(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		f := newFragile(t, 1, 3, threeCopies)
+		f.lead(f.members[0])
+		keys, out := f.fillPartition(10, 100), f.members[2]
+		f.fabric.setCut("coordinator", string(out.id), true)
+		f.coordinator.decide(t, ring.PartitionOf([]byte(keys[0]), fragilePartitions), func(p *ring.Partition) { *p = without(*p, out.node.self()) })
+		f.put(keys[0], f.noise(100))
+		f.requireIntact(out, func() {
+			<-time.After(2 * time.Second) // it has begun to compare
+			f.fabric.setCut("coordinator", string(out.id), false)
+		})
+	})
+}
+
 // TestAReadRepairsTheLog: a new value is in the log, which the next start reads.
 func TestAReadRepairsTheLog(t *testing.T) {
 	bubble(t, func(t *testing.T) {

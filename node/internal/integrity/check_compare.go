@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
 )
@@ -130,18 +131,22 @@ func (c *Checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
 // checkRange reads the range that begins at from, and compares it. The error is one of this node's disk.
 func (c *Checker) checkRange(ctx context.Context, peers *peerConnections, id ring.PartitionID, from []byte) (result rangeResult, err error) {
 	retry := backoff.Backoff{Base: 250 * time.Millisecond, Max: time.Second}
-	for attempt := 1; ; attempt++ {
+	for attempt, began := 1, time.Now(); ; attempt++ {
 		sums, err := c.disk.Sums(id, store.SumRange{From: from, Keys: rangeKeys, Bytes: rangeBytes, Values: true})
 		if err != nil {
 			return result, err
 		}
 		result = rangeResult{next: sums.To, bytes: result.bytes + sums.Bytes}
 		failure := c.compareWithOthers(ctx, peers, id, sums, &result)
+		if t := c.node.Table(); !t.HasCopy(t.Partition(id), c.node.Self()) { // it has moved away, and gets no more entries
+			return rangeResult{bytes: result.bytes}, ctx.Err()
+		}
 		result.missed = failure != nil
 		if !result.missed || ctx.Err() != nil {
 			return result, ctx.Err()
 		}
-		if attempt == compareAttempts || status.Code(failure) == codes.Unimplemented {
+		mends := kverr.As(kverr.FromGRPC(failure)).RetryAfter > 0 && time.Since(began) < strayPatience // the other replica repairs its copy
+		if attempt >= compareAttempts && !mends || status.Code(failure) == codes.Unimplemented {
 			c.node.Log.Debug("a range of keys was not compared", "partition", id, "error", failure)
 			return result, nil
 		}

@@ -82,6 +82,8 @@ func (c *Checker) digest(ctx context.Context, req *kringv1.GetDigestRequest) (*k
 	defer func() { <-c.serving }()
 	sums, err := c.disk.Sums(id, store.SumRange{From: req.GetFrom(), To: req.GetTo(), Keys: digestSlack * rangeKeys, Bytes: digestSlack * rangeBytes})
 	switch {
+	case err != nil && c.repairer.repairs():
+		return nil, kverr.Retry(kverr.Unavailable, time.Second, "this node is repairing damage: "+err.Error())
 	case err != nil:
 		return nil, err
 	case sums.Unsettled || !c.inSync(id):

@@ -149,9 +149,12 @@ func (r *Repairer) overdue() error {
 	return r.found
 }
 
+// repairs reports whether damage is pending, and its repair is not stuck.
+func (r *Repairer) repairs() bool { return r.Damage().Pending > 0 && r.stuck() == nil }
+
 // settle waits until no damage is pending, or its repair is stuck.
 func (r *Repairer) settle(ctx context.Context) error {
-	for r.Damage().Pending > 0 && r.stuck() == nil {
+	for r.repairs() {
 		if !backoff.Pause(ctx, repairApart) {
 			return ctx.Err()
 		}
