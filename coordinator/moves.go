@@ -10,14 +10,21 @@ import (
 
 // pace lets the throttle check client latency, and updates the nodes' limits.
 func (l *leader) pace(now time.Time) error {
-	t := l.mapFeed.table()
-	if !t.Formed() || !l.moves.Due(t, now) {
-		return nil
-	}
-	if v := l.beats.view(t, l.gossipsNow(), now); v != nil {
-		l.moves.Look(t, v, l.machine.control().Rebalance, now)
+	if l.moves.Due(l.mapFeed.table(), now) {
+		updateLimits(l.Coordinator, now)
 	}
 	return nil
+}
+
+// updateLimits computes the limits that the next answers to heartbeats carry.
+func updateLimits(c *Coordinator, now time.Time) {
+	t := c.mapFeed.table()
+	if !t.Formed() {
+		return
+	}
+	if v := c.beats.view(t, c.gossipsNow(), now); v != nil {
+		c.moves.Look(t, v, c.machine.control().Rebalance, now)
+	}
 }
 
 // concernsOfMoves returns a warning while writes outrun the rate limit of moves.

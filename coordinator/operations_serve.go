@@ -157,7 +157,7 @@ func (c *Coordinator) listOperations(_ context.Context, req *kringv1.ListOperati
 }
 
 // setRebalance replaces the limits of moves. It runs only on the leader.
-func (c *Coordinator) setRebalance(_ context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
+func (c *Coordinator) setRebalance(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
@@ -173,6 +173,8 @@ func (c *Coordinator) setRebalance(_ context.Context, req *kringv1.SetRebalanceR
 	}}); err != nil {
 		return nil, err
 	}
+	updateLimits(c, time.Now())
+	c.beats.awaitAnswers(ctx, c.mapFeed.table())
 	return &kringv1.SetRebalanceResponse{Rebalance: state.WithDefaults(req.GetRebalance())}, nil
 }
 

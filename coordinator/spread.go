@@ -44,3 +44,16 @@ func (h *heartbeats) awaitNodes(ctx context.Context, table func() *ring.Table) e
 		}
 	}
 }
+
+// awaitAnswers waits until the leader has answered another heartbeat of each node, and so has sent it the present limits of moves. It
+// skips a node that has been silent for a second. That node gets the limits with its next answer.
+func (h *heartbeats) awaitAnswers(ctx context.Context, t *ring.Table) {
+	since := time.Now()
+	lags := func(m ring.Member) bool {
+		b, heard := h.node(&m)
+		return heard && !b.at.After(since) && time.Since(b.at) < time.Second
+	}
+	for waits := true; waits && slices.ContainsFunc(t.Members, lags); {
+		waits = backoff.Pause(ctx, spreadEvery)
+	}
+}

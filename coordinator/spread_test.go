@@ -3,8 +3,10 @@ package coordinator
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -33,4 +35,14 @@ func TestChangeOfTheSettingsIsDoneOnlyIfTheNodesObey(t *testing.T) {
 			require.ErrorContains(t, err, c.fails, name)
 		}
 	}
+}
+
+func TestNewLimitsWaitForTheNextHeartbeatOfLiveNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, began := newHeartbeats(time.Second, time.Second, 0), time.Now()
+		h.nodes["live"], h.nodes["dead"] = beat{at: began}, beat{at: began.Add(-time.Minute)}
+		time.AfterFunc(190*time.Millisecond, func() { assert.NoError(t, h.heard(&kringv1.HeartbeatRequest{Id: "live"}, time.Now())) })
+		h.awaitAnswers(t.Context(), &ring.Table{Members: []ring.Member{{Node: "dead"}, {Node: "live"}}})
+		require.Equal(t, 200*time.Millisecond, time.Since(began))
+	})
 }
