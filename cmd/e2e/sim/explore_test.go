@@ -139,6 +139,9 @@ func (c *cluster) heal() {
 	}
 	c.checkCosts()
 	c.afterHealing, c.fragile, c.damaged = nil, false, false
+	for _, s := range c.servers {
+		s.emptied = false
+	}
 }
 
 // cutAllPower is a short scenario for the power cut alone.

@@ -205,8 +205,7 @@ func startTwin(c *cluster, begun func()) {
 		}
 		twin := s.newTwin()
 		if s.role == identity.Node {
-			c.fragile, s.arrives = true, true // if the node were removed, its twin would join
-			defer func() { s.arrives = false }()
+			c.fragile, s.emptied = true, true
 		}
 		if c.chance(50) {
 			mend := c.network.Isolate(s.ip)

@@ -49,7 +49,7 @@ func operating(all map[string]act) map[string]act {
 
 // holders returns the nodes that may have copies.
 func (c *cluster) holders() []*server {
-	return slices.DeleteFunc(c.of(identity.Node), func(s *server) bool { return s.drains || s.arrives })
+	return slices.DeleteFunc(c.of(identity.Node), func(s *server) bool { return s.drains || s.arrives || s.emptied })
 }
 
 func (c *cluster) draining() []*server {

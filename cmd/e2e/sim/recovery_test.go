@@ -79,12 +79,12 @@ func newDisk(c *cluster, begun func()) {
 		return
 	}
 	defer release()
-	if !c.mayLoseData() {
+	if !c.mayLoseData() || s.leaves {
 		return
 	}
 	begun()
 	c.say("  of %s", s)
-	c.fragile = true
+	c.fragile, s.emptied = true, true
 	s.kill()
 	c.last()
 	c.refill(s)

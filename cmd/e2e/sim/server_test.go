@@ -44,6 +44,7 @@ type server struct {
 	since  time.Time // when the last process began or ended
 	mayEnd int       // how many reasons its process has to end on its own
 
+	emptied   bool      // since the cluster was last whole; after a removal, its empty directory would join as a new node
 	twinned   bool      // a second process may have replaced its directory
 	busy      bool      // a fault or a recovery controls its process
 	troubles  int       // faults that it has now

@@ -52,18 +52,18 @@ func (c *cluster) beginSlowDrain() api.Partition {
 		c.limit(64<<20, 8)
 		c.undrain(s)
 	})
-	c.awaitTransfer("the hot partition moves", func(t *api.Transfer) bool { return t.Partition == p.ID && t.BytesDone > 0 })
+	c.await("the hot partition moves", func() error {
+		return c.findTransfer(func(t *api.Transfer) bool { return t.Partition == p.ID && t.BytesDone > 0 })
+	})
 	return p
 }
 
-func (c *cluster) awaitTransfer(goal string, is func(*api.Transfer) bool) {
-	c.await(goal, func() error {
-		moves, err := ask(c.world, c.rest.Rebalance)
-		if err == nil && !slices.ContainsFunc(moves.Transfers, func(t api.Transfer) bool { return is(&t) }) {
-			return fmt.Errorf("the moves are %+v", moves.Transfers)
-		}
-		return err
-	})
+func (c *cluster) findTransfer(is func(*api.Transfer) bool) error {
+	moves, err := ask(c.world, c.rest.Rebalance)
+	if err == nil && !slices.ContainsFunc(moves.Transfers, func(t api.Transfer) bool { return is(&t) }) {
+		return fmt.Errorf("the moves are %+v", moves.Transfers)
+	}
+	return err
 }
 
 // writeUntilMoved writes so many bytes a second to the hot partition, until it has a new copy. Meanwhile it keeps calling look.
@@ -136,6 +136,13 @@ func repairBesideDrain(c *cluster, begun func()) {
 	s.cutPower()
 	c.dismiss(s, words("remove %s --yes", s.id), false)
 	began := time.Now()
-	c.awaitTransfer("a re-replication begins", func(t *api.Transfer) bool { return t.Reason == "repair" && t.Phase != "waits" })
+	c.await("a re-replication begins", func() error {
+		if now, err := get[api.Ring](c, api.RingPath); err == nil && slices.ContainsFunc(now.Partitions, func(p api.Partition) bool {
+			return table.Partitions[p.ID].Holds(s.id) && !p.Holds(s.id) && len(p.InSync) >= c.replicas
+		}) {
+			return nil // it has ended already
+		}
+		return c.findTransfer(func(t *api.Transfer) bool { return t.Reason == "repair" && t.Phase != "waits" })
+	})
 	c.check(progress, time.Since(began) < noticeWithin, "the first re-replication has waited for %v", time.Since(began))
 }
