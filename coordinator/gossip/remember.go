@@ -12,7 +12,7 @@ const (
 	rememberMode  = 0o640
 )
 
-// recall reads the addresses of the members that were alive in an earlier run. The configured addresses may be out of
+// recall reads the addresses of the members of an earlier run. The configured addresses may be out of
 // date. A coordinator that returns under a new address contacts the other members through these, and they learn its new
 // address.
 func (g *Gossip) recall() []string {
@@ -28,7 +28,7 @@ func (g *Gossip) recall() []string {
 	return found[:min(len(found), maxRemembered)]
 }
 
-// remember writes the addresses of live members to Config.Remember if they have changed. It writes in the background
+// remember writes the addresses of members to Config.Remember if they have changed. It writes in the background
 // and only logs errors.
 func (g *Gossip) remember() {
 	if g.config.Remember == "" {
@@ -57,14 +57,18 @@ func (g *Gossip) remember() {
 	}()
 }
 
-// memorable returns the addresses of live members, one a line. The roles take turns, because the members of a role often get new
-// addresses at the same time.
+// memorable returns the addresses of members, one a line. The roles take turns, because the members of a role often get new
+// addresses at the same time. Dead members come last in their role: they may only have been cut off from this one.
 func memorable(members []Member, self string) string {
-	members = slices.DeleteFunc(members, func(m Member) bool { return !m.Alive || m.Leaving || m.Address == self })
+	members = slices.DeleteFunc(members, func(m Member) bool { return m.Leaving || m.Address == self })
 	turns, counts := make(map[string]int, len(members)), map[Role]int{}
-	for _, m := range members {
-		turns[m.Address] = counts[m.Role]
-		counts[m.Role]++
+	for _, alive := range []bool{true, false} {
+		for _, m := range members {
+			if _, known := turns[m.Address]; m.Alive == alive && !known {
+				turns[m.Address] = counts[m.Role]
+				counts[m.Role]++
+			}
+		}
 	}
 	slices.SortFunc(members, func(a, b Member) int {
 		return cmp.Or(cmp.Compare(turns[a.Address], turns[b.Address]), cmp.Compare(a.Role, b.Role))

@@ -44,3 +44,11 @@ func TestRemembersEveryRole(t *testing.T) {
 	require.Equal(t, []string{"coordinator-1", "node-0", "gateway-0", "coordinator-2", "node-1", "gateway-1", "coordinator-3", "node-2"},
 		strings.Fields(memorable(members, "coordinator-0")))
 }
+
+func TestRemembersMembersThatSeemDead(t *testing.T) {
+	members := []Member{
+		{Role: RoleNode, Address: "dead-node"}, {Role: RoleNode, Address: "node", Alive: true},
+		{Role: RoleGateway, Address: "stopped-gateway", Leaving: true}, {Role: RoleGateway, Address: "dead-gateway"},
+	}
+	require.Equal(t, []string{"node", "dead-gateway", "dead-node"}, strings.Fields(memorable(members, "self")))
+}
