@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/access"
 )
 
@@ -150,15 +151,15 @@ func (c *Coordinator) listTokens(context.Context, *kringv1.ListTokensRequest) (*
 			t.Copied = false
 		}
 	}
-	return &kringv1.ListTokensResponse{List: list, Behind: c.beats.behindAccess(list.GetVersion(), time.Now())}, nil
+	return &kringv1.ListTokensResponse{List: list, Behind: c.beats.behindAccess(c.mapFeed.table(), list.GetVersion(), time.Now())}, nil
 }
 
-// behindAccess returns the members whose last heartbeat named another version of the list of tokens.
-func (h *heartbeats) behindAccess(version uint64, now time.Time) (behind []string) {
+// behindAccess returns the members that have not confirmed this version of the list of tokens.
+func (h *heartbeats) behindAccess(t *ring.Table, version uint64, now time.Time) (behind []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for id, b := range h.nodes {
-		if b.accessVersion != version {
+	for i := range t.Members {
+		if id := t.Members[i].Node; h.nodes[id].accessVersion != version {
 			behind = append(behind, "node "+string(id))
 		}
 	}

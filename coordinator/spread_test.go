@@ -46,3 +46,10 @@ func TestNewLimitsWaitForTheNextHeartbeatOfLiveNodes(t *testing.T) {
 		require.Equal(t, 200*time.Millisecond, time.Since(began))
 	})
 }
+
+func TestChangeOfTheTokensWaitsForExactlyTheMembers(t *testing.T) {
+	h := newHeartbeats(time.Second, time.Second, 0)
+	h.nodes["current"], h.nodes["lagging"], h.nodes["removed"] = beat{accessVersion: 5}, beat{accessVersion: 4}, beat{accessVersion: 4}
+	table := &ring.Table{Members: []ring.Member{{Node: "current"}, {Node: "lagging"}, {Node: "unseen"}}}
+	require.Equal(t, []string{"node lagging", "node unseen"}, h.behindAccess(table, 5, time.Now()))
+}
