@@ -12,8 +12,8 @@ import (
 // calmOperations run without faults, so that their predictions must hold.
 func calmOperations() acts {
 	return acts{"operation", map[string]act{
-		"predicted-drain": predictedDrain, "damage-stray-copy": damageStrayCopy, "outrun-drain": outrunDrain, "repair-beside-drain": repairBesideDrain,
-		"small-disk-drain": smallDiskDrain,
+		"predicted-drain": predictedDrain, "damage-stray-copy": damageStrayCopy, "outrun-move": outrunMove, "repair-beside-move": repairBesideMove,
+		"small-disk-move": smallDiskMove,
 	}}
 }
 

@@ -38,3 +38,9 @@ func TestReplacedNodeEnds(t *testing.T) {
 		c.await("the twin takes over", c.ofNode(s, func(n *api.Node) bool { return n.Address != twin.address(grpcPort) }).err)
 	})
 }
+
+func TestSlowMoveSparesASmallDisk(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		c.check(progress, calmOperations().try(c, "small-disk-move"), "no slow move has begun")
+	})
+}

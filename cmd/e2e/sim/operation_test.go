@@ -164,6 +164,7 @@ func removeDead(c *cluster, begun func()) {
 		c.fragile, s.busy = true, true
 		s.cutPower()
 		c.dismiss(s, words("remove %s --yes", s.id), true)
+		s.busy = false
 	}
 }
 
@@ -173,6 +174,10 @@ func replace(c *cluster, begun func()) {
 		return
 	}
 	begun()
+	c.replace(s)
+}
+
+func (c *cluster) replace(s *server) {
 	next := c.add(identity.Node)
 	next.zone, next.arrives, next.busy = s.zone, true, true
 	c.dismiss(s, words("replace %s %s --yes", s.id, next.id), false)

@@ -32,30 +32,44 @@ func (c *cluster) writeHot(number int) {
 	c.hotBytes += hotValueBytes
 }
 
-// beginSlowDrain drains a follower of the hot partition at the lowest limits, and waits until that copy moves. It returns the partition.
-func (c *cluster) beginSlowDrain() api.Partition {
-	c.growTo(c.replicas + 1)
+// beginSlowMove replaces a follower of the hot partition at the lowest rate, and waits until that snapshot advances. It returns the
+// partition; nil: there are too many others for that rate, or the copy has needed no snapshot.
+func (c *cluster) beginSlowMove(places uint32, begun func()) *api.Partition {
+	if c.shape.Partitions > 16 {
+		return nil
+	}
 	c.awaitRest()
 	for i := range hotKeys {
 		c.writeHot(i)
 	}
-	c.limit(lowestRate, 1)
+	c.limit(lowestRate, places)
 	location := need(ask(c.world, func(ctx context.Context) (*api.Location, error) {
 		l := new(api.Location)
 		return l, c.rest.JSON(ctx, api.LocatePath, rest.KeyQuery([]byte(hotTag)), l)
 	}))
 	p := location.Partition
 	s := c.server(p.InSync[slices.IndexFunc(p.InSync, func(r api.Replica) bool { return r != p.Primary })].Node)
-	s.drains, c.causes = true, c.causes+1
-	c.insist(words("drain %s", s.id))
-	c.later = append(c.later, func() {
-		c.limit(64<<20, 8)
-		c.undrain(s)
-	})
+	c.later, c.causes = append(c.later, func() { c.limit(64<<20, 8) }), c.causes+1
+	c.replace(s)
+	moved := false
 	c.await("the hot partition moves", func() error {
-		return c.findTransfer(func(t *api.Transfer) bool { return t.Partition == p.ID && t.BytesDone > 0 })
+		if moved = c.hasNewCopy(&p) == nil; moved {
+			return nil
+		}
+		return c.findTransfer(func(t *api.Transfer) bool { return t.Partition == p.ID && t.Phase == "snapshot" && t.BytesDone > 0 })
 	})
-	return p
+	if moved {
+		return nil
+	}
+	begun()
+	return &p
+}
+
+func (c *cluster) hasNewCopy(before *api.Partition) error {
+	return ofDocument(c, api.RingPath, func(table *api.Ring) (any, bool) {
+		p := table.Partitions[before.ID]
+		return p, !slices.ContainsFunc(p.InSync, func(r api.Replica) bool { return !slices.Contains(before.InSync, r) })
+	}).err()
 }
 
 func (c *cluster) findTransfer(is func(*api.Transfer) bool) error {
@@ -77,39 +91,39 @@ func (c *cluster) writeUntilMoved(before *api.Partition, rate time.Duration, loo
 	})
 	c.await("the new copy of the hot partition catches up", func() error {
 		look()
-		table, err := get[api.Ring](c, api.RingPath)
-		if err == nil && !slices.ContainsFunc(table.Partitions[before.ID].InSync, func(r api.Replica) bool {
-			return !slices.Contains(before.InSync, r)
-		}) {
-			return fmt.Errorf("it is %+v", table.Partitions[before.ID])
-		}
-		return err
+		return c.hasNewCopy(before)
 	})
 	ended = true
 	writer()
 }
 
-// outrunDrain writes to a moving partition at twice the rate limit. The move must end, and the status must name the cause meanwhile.
-func outrunDrain(c *cluster, begun func()) {
-	begun()
-	before, warned := c.beginSlowDrain(), false
-	c.writeUntilMoved(&before, 2*lowestRate, func() {
-		status, err := ask(c.world, c.rest.Cluster)
-		warned = warned || err == nil && slices.ContainsFunc(status.Concerns, func(one api.Concern) bool { return one.Kind == string(concern.MovesOutrun) })
-	})
+// warns reports whether the status has a concern.
+func (c *cluster) warns(kind concern.Kind) bool {
+	status, err := ask(c.world, c.rest.Cluster)
+	return err == nil && slices.ContainsFunc(status.Concerns, func(one api.Concern) bool { return one.Kind == string(kind) })
+}
+
+// outrunMove writes to a moving partition at twice the rate limit. The move must end, and the status must name the cause meanwhile.
+func outrunMove(c *cluster, begun func()) {
+	before, warned := c.beginSlowMove(8, begun), false
+	if before == nil {
+		return
+	}
+	c.writeUntilMoved(before, 2*lowestRate, func() { warned = warned || c.warns(concern.MovesOutrun) })
 	c.check(truth, warned, "writes have outrun the rate limit of a move, and the status has not said so")
 }
 
-// smallDiskDrain writes so fast that a move at its limit would fill its sender's disk. The move must end in one attempt before that.
-func smallDiskDrain(c *cluster, begun func()) {
-	begun()
-	before := c.beginSlowDrain()
+// smallDiskMove writes so fast that a move at its limit would fill its sender's disk. The move must end in one attempt before that.
+func smallDiskMove(c *cluster, begun func()) {
+	before := c.beginSlowMove(8, begun)
+	if before == nil {
+		return
+	}
 	sender := c.server(before.Primary.Node)
 	sender.leaveFree(5 * diskReserve)
 	defer sender.disk.taken.Store(0)
-	c.writeUntilMoved(&before, 8*lowestRate, func() {
-		free := diskBytes - bytesIn(sender.files) - sender.disk.taken.Load()
-		c.check(cost, free >= diskReserve, "a slow move has left %d bytes free on the disk of %s", free, sender)
+	c.writeUntilMoved(before, 8*lowestRate, func() {
+		c.check(cost, !c.warns(concern.DiskLow), "a slow move has made the disk of %s low", sender)
 		moves, err := ask(c.world, c.rest.Rebalance)
 		c.check(progress, err == nil && !slices.ContainsFunc(moves.Transfers, func(t api.Transfer) bool {
 			return t.Account != nil && t.Account.Abandoned > 0
@@ -117,14 +131,16 @@ func smallDiskDrain(c *cluster, begun func()) {
 	})
 }
 
-// repairBesideDrain removes a dead node while a slow move has the only place of two nodes. Each re-replication must begin without it.
-func repairBesideDrain(c *cluster, begun func()) {
+// repairBesideMove removes a dead node while a slow move has the only place of two nodes. Each re-replication must begin without it.
+func repairBesideMove(c *cluster, begun func()) {
 	if !c.mayLoseData() {
 		return
 	}
-	begun()
-	c.growTo(c.replicas + 2)
-	hot := c.beginSlowDrain()
+	c.growTo(c.replicas + 1)
+	hot := c.beginSlowMove(1, begun)
+	if hot == nil {
+		return
+	}
 	table := need(get[api.Ring](c, api.RingPath))
 	s := pick(c.world, slices.DeleteFunc(c.of(identity.Node), func(s *server) bool {
 		return table.Partitions[hot.ID].Holds(s.id) || !slices.ContainsFunc(table.Partitions, func(p api.Partition) bool { return p.Holds(s.id) })

@@ -44,6 +44,9 @@ type world struct {
 	security      *security // nil: the clusters have no identities
 }
 
+// longestRun ends a scenario whose steps wait for each other.
+const longestRun = 20 * time.Minute
+
 // runWorld runs a scenario until it ends, or until shortly after the first violation. It returns the exit code.
 func runWorld(seed uint64, dir string, scenario func(*world)) int {
 	failed, fail := context.WithCancel(context.Background())
@@ -64,6 +67,10 @@ func runWorld(seed uint64, dir string, scenario func(*world)) int {
 		defer w.mu.Unlock()
 		scenario(w)
 		close(ended)
+	})
+	w.beside(func() {
+		w.sleep(longestRun)
+		w.check(progress, false, "the scenario has not ended")
 	})
 	select {
 	case <-ended:
