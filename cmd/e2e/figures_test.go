@@ -47,6 +47,7 @@ func TestFigures(t *testing.T) {
 		{"NoCoordinators", figureNoCoordinators},
 		{"Return", figureReturn},
 		{"Growth", figureGrowth},
+		{"GrowthPicture", figureGrowthPicture},
 		{"Guard", figureGuard},
 		{"MoveCost", figureMoveCost},
 		{"Join", figureJoin},

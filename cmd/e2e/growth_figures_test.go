@@ -23,10 +23,16 @@ const (
 	growthKeys              = "200000"
 	growthBefore, growthEnd = 20, 10 // seconds of load before and after the change
 	growthWarmUp            = 5      // seconds
+
+	// saturated is the load of saturatingCallers in a closed loop.
+	saturated, saturatingCallers = -1, 512
 )
 
 // growth is a change of the number of nodes. Each node has a fixed share of a core, so a new one brings capacity, as a new host does.
-type growth struct{ from, to int }
+type growth struct {
+	from, to   int
+	partitions uint32
+}
 
 func (g growth) String() string { return fmt.Sprintf("%d to %d", g.from, g.to) }
 
@@ -37,30 +43,46 @@ type grown struct {
 	begin, end int            // the seconds of the change
 }
 
-// figureGrowth changes clusters without load, and at parts of their capacity. It draws the busiest one for the README.
+// figureGrowth changes clusters without load, and at parts of their capacity.
 func figureGrowth(t *testing.T) {
-	out := sheet.New("rebalance", "nodes", "load", "took", "served a second: before, during, after", "p99 in ms: before, during, after", "failed")
+	out := sheet.New("rebalance", growthColumns...)
 	for _, c := range []struct {
 		growth
 		loads []float64
-	}{{growth{3, 6}, []float64{0.8, 1.3}}, {growth{3, 4}, []float64{0.8}}, {growth{6, 3}, []float64{0.8}}} {
+	}{{growth{3, 6, 64}, []float64{0.8, 1.3}}, {growth{3, 4, 64}, []float64{0.8}}, {growth{6, 3, 64}, []float64{0.8}}} {
 		idle := c.measure(t, 0)
 		out.Row(t, c.String(), "none", rounded(idle.took).String())
 		for _, load := range c.loads {
 			r, name := c.measure(t, load), fmt.Sprintf("%v at %.0f%%", c.growth, 100*load)
-			served, p99, failed := r.means(func(s *bench.Second) float64 { return s.PerSecond }),
-				r.means(func(s *bench.Second) float64 { return s.P99 / 1000 }), r.means(failedIn)[1]*float64(r.end-r.begin)
-			out.Row(t, c.String(), fmt.Sprintf("%.0f%%", 100*load), rounded(r.took).String(),
-				fmt.Sprintf("%.0f, %.0f, %.0f", served[0], served[1], served[2]), fmt.Sprintf("%.0f, %.0f, %.0f", p99[0], p99[1], p99[2]),
-				fmt.Sprintf("%.0f", failed))
+			p99 := r.means(p99In)
+			out.Row(t, r.row(c.String(), fmt.Sprintf("%.0f%%", 100*load))...)
 			atMost(t, out.Sheet, name+": time, relative to no load", r.took.Seconds()/idle.took.Seconds(), 2.5)
 			atMost(t, out.Sheet, name+": p99, relative to the higher of before and after", p99[1]/max(p99[0], p99[2]), 1.5)
-			if path := os.Getenv("KRING_FIGURES_PICTURE"); path != "" && load > 1 {
-				require.NoError(t, os.WriteFile(path, r.picture(), 0o600))
-			}
 		}
 	}
 }
+
+// figureGrowthPicture draws the README's picture. Its callers send as fast as the cluster answers, so it shows the gain in capacity.
+func figureGrowthPicture(t *testing.T) {
+	r := growth{3, 6, 1024}.measure(t, saturated)
+	out := sheet.New("growth", growthColumns...)
+	out.Row(t, r.row("3 to 6", fmt.Sprint(saturatingCallers, " callers"))...)
+	if path := os.Getenv("KRING_FIGURES_PICTURE"); path != "" {
+		require.NoError(t, os.WriteFile(path, r.picture(), 0o600))
+	}
+}
+
+var growthColumns = []string{"nodes", "load", "took", "served a second: before, during, after", "p99 in ms: before, during, after", "failed"}
+
+func (r *grown) row(nodes, load string) []string {
+	served, p99 := r.means(func(s *bench.Second) float64 { return s.PerSecond }), r.means(p99In)
+	return []string{
+		nodes, load, rounded(r.took).String(), fmt.Sprintf("%.0f, %.0f, %.0f", served[0], served[1], served[2]),
+		fmt.Sprintf("%.0f, %.0f, %.0f", p99[0], p99[1], p99[2]), fmt.Sprintf("%.0f", r.means(failedIn)[1]*float64(r.end-r.begin)),
+	}
+}
+
+func p99In(s *bench.Second) float64 { return s.P99 / 1000 }
 
 func failedIn(s *bench.Second) (failed float64) {
 	for _, n := range s.Errors {
@@ -86,7 +108,7 @@ func (g growth) measure(t *testing.T, load float64) (r grown) {
 		for i := range max(g.from, g.to) {
 			all = append(all, "n"+strconv.Itoa(i+1))
 		}
-		b := startBreakable(t, local.Request{Coordinators: 1, Nodes: len(all), Gateways: 1, Partitions: 64}, isolation{later: all[g.from:]})
+		b := startBreakable(t, local.Request{Coordinators: 1, Nodes: len(all), Gateways: 1, Partitions: g.partitions}, isolation{later: all[g.from:]})
 		o := operate(t, b.fixture)
 		limit := func(ids []string) {
 			for _, id := range ids {
@@ -97,7 +119,7 @@ func (g growth) measure(t *testing.T, load float64) (r grown) {
 		letPass(t, 8*time.Second) // the nodes finish the compactions of the load
 		limit(all[:g.from])
 		stop := func() {}
-		if load > 0 {
+		if load != 0 {
 			stop = r.offer(t, o, 32*g.from, load*min(float64(g.to)/float64(g.from), 1))
 		}
 		began := time.Now()
@@ -135,9 +157,13 @@ func (r *grown) offer(t *testing.T, o *operated, callers int, part float64) (sto
 	run := []string{"bench", "run", "--target", "client", "--coordinators", o.Topology().Of(local.Coordinator)[0].Listen, "--reads", "50%",
 		"--keys", growthKeys, "--value-size", "1024", "--no-load", "--process", "none", "--quiet", "--json", "-"}
 	var closed, open bench.Result
-	out := o.ok(t, append(slices.Clip(run), "--closed", strconv.Itoa(callers), "--warm-up", "3s", "--duration", "12s")...)
-	require.NoError(t, json.Unmarshal([]byte(out), &closed), out)
-	cmd, wait := o.begin(t, append(run, "--rate", strconv.Itoa(int(part*closed.Throughput)), "--warm-up", "0", "--duration", "0", "--timeout", "2s", "--max-lag", "2s")...)
+	pace := []string{"--closed", strconv.Itoa(saturatingCallers)}
+	if part != saturated {
+		out := o.ok(t, append(slices.Clip(run), "--closed", strconv.Itoa(callers), "--warm-up", "3s", "--duration", "12s")...)
+		require.NoError(t, json.Unmarshal([]byte(out), &closed), out)
+		pace = []string{"--rate", strconv.Itoa(int(part * closed.Throughput)), "--max-lag", "2s"}
+	}
+	cmd, wait := o.begin(t, slices.Concat(run, pace, []string{"--warm-up", "0", "--duration", "0", "--timeout", "2s"})...)
 	letPass(t, growthBefore*time.Second)
 	return func() {
 		letPass(t, growthEnd*time.Second)
