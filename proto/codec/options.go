@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"context"
 	"time"
 
 	"google.golang.org/grpc"
@@ -75,6 +76,7 @@ func DialOptions() []grpc.DialOption {
 		grpc.WithStaticConnWindowSize(connectionWindowBytes),
 		grpc.WithWriteBufferSize(socketBufferBytes),
 		grpc.WithReadBufferSize(socketBufferBytes),
+		grpc.WithChainStreamInterceptor(withoutReplay),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
 			Time: keepaliveEvery, Timeout: KeepaliveTimeout, PermitWithoutStream: true,
 		}),
@@ -89,4 +91,16 @@ func DialOptions() []grpc.DialOption {
 		options = append(options, grpc.WithContextDialer(m.Dial))
 	}
 	return options
+}
+
+// withoutReplay ensures that a stream has ended once a Send has failed. If its connection breaks before the first byte, gRPC would fail
+// the Send, and yet replay the stream on the next connection. Its receiver would then continue without a sender.
+func withoutReplay(
+	ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	stream, err := open(ctx, desc, conn, method, options...)
+	if err == nil && desc.ClientStreams {
+		stream.Context() // this call disables the retries of a stream
+	}
+	return stream, err
 }
