@@ -4,9 +4,12 @@ package sim
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // calmOperations run without faults, so that their predictions must hold.
@@ -68,9 +71,13 @@ func predictedDrain(c *cluster, begun func()) {
 	}
 }
 
-// awaitRest waits until no copy moves.
+// awaitRest waits until no copy moves. A node counts as slow or low on space for some time after its fault, and copies move when that ends.
 func (c *cluster) awaitRest() {
 	c.await("the moves end", func() error {
+		members, err := ask(c.world, c.rest.Members)
+		if err != nil || slices.ContainsFunc(members.Nodes, func(n api.Node) bool { return api.Severity(n.Label) > 0 }) || c.warns(concern.DiskLow) {
+			return errors.Join(err, errorOf("a node is unfit"))
+		}
 		moves, err := ask(c.world, c.rest.Rebalance)
 		if err == nil && moves.MovesLeft > 0 {
 			return errorOf("moves are left: " + moves.LimitedBy)

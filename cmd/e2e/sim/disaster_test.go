@@ -5,11 +5,12 @@ package sim
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"testing/synctest"
 	"time"
 
@@ -77,13 +78,13 @@ func (p *protection) awaitSaved() {
 		return
 	}
 	p.ledger.add(p.source, 10)
-	written := time.Now()
-	p.source.await("the backup has all keys", func() error {
-		status, err := ask(p.source.world, p.source.rest.Cluster)
-		if err == nil && (status.Backups == nil || len(status.Backups.Streams) == 0 || !status.Backups.Streams[0].Saved.After(written)) {
-			return fmt.Errorf("the status has %+v", status.Backups)
+	p.ledger.add(p.source, 1)
+	p.source.await("the backup has the last key", func() error {
+		r := p.source.kring(words("restore %s --dry-run --to-prefix saved/ --prefix %s%d", p.target, ledgerPrefix, len(p.ledger.values)-1)...)
+		if !strings.Contains(r.output, "keys to write: 1") {
+			return errors.New(r.output)
 		}
-		return err
+		return r.err()
 	})
 }
 
@@ -239,7 +240,7 @@ func (p *protection) setDisksBack(c *cluster, begun func()) {
 func (p *protection) deleteByMistake(begun func()) {
 	c := p.source
 	begun()
-	before := time.Now()
+	absent := need(p.ledger.missing(c))
 	c.insist(words("del --prefix %s1", ledgerPrefix))
 	c.await("the standby deletes the keys too", func() error {
 		missing, err := p.ledger.missing(p.standby)
@@ -248,7 +249,17 @@ func (p *protection) deleteByMistake(begun func()) {
 		}
 		return err
 	})
-	c.insist(words("restore %s --prefix %s --merge --at %s", p.target, ledgerPrefix, before.UTC().Format(time.RFC3339Nano)))
+	c.await("the deleted keys are back", func() error {
+		changes := c.kring(words("backup changes %s --prefix %s --deletes", p.target, ledgerPrefix)...)
+		for _, before := range regexp.MustCompile(`(?m)^\d\S+Z`).FindAllString(changes.output, -1) {
+			c.insist(words("restore %s --prefix %s --merge --at %s", p.target, ledgerPrefix, before))
+		}
+		missing, err := p.ledger.missing(c)
+		if len(missing) > len(absent) {
+			return errors.New("the cluster lacks " + missing[0])
+		}
+		return err
+	})
 }
 
 // switches end a run: the standby takes over.

@@ -40,7 +40,9 @@ type disk struct {
 func (p *process) before(isSync bool) error {
 	d := &p.machine.disk
 	p.awaitResume()
-	if isSync {
+	if p.dead.Load() {
+		<-time.After(10 * syncTakes) // Pebble repeats a failed flush without a pause
+	} else if isSync {
 		<-time.After(syncTakes + time.Duration(d.slowBy.Load()))
 		for d.hangs.Load() && !p.dead.Load() {
 			<-time.After(50 * time.Millisecond)

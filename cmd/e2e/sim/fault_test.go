@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -31,18 +32,22 @@ func faultActs() acts {
 		}),
 		"wrong-clock": lasting(anyRole, func(s *server) func() {
 			by := int64(pick(s.cluster.world, -time.Hour, -3*time.Second, 3*time.Second, time.Hour))
-			s.clockAhead.Add(by)
-			return func() { s.clockAhead.Add(-by) }
+			return raise(&s.clockAhead, by)
 		}),
 		"slow-disk": lasting(withDisk, func(s *server) func() {
 			by := int64(s.cluster.between(20*time.Millisecond, 300*time.Millisecond))
-			s.disk.slowBy.Add(by)
-			return func() { s.disk.slowBy.Add(-by) }
+			return raise(&s.disk.slowBy, by)
 		}),
 		"hung-disk":    brokenDisk(func(d *disk, broken bool) { d.hangs.Store(broken) }),
 		"failing-disk": brokenDisk(func(d *disk, broken bool) { d.fails.Store(broken) }),
 		"full-disk":    fillDisk,
 	}}
+}
+
+// raise adds to a figure of a machine, until end is called. The member may have another machine by then.
+func raise(figure *atomic.Int64, by int64) (end func()) {
+	figure.Add(by)
+	return func() { figure.Add(-by) }
 }
 
 // last waits while a fault lasts. Some faults end before the cluster reacts, and some outlast its short timeouts.

@@ -52,7 +52,7 @@ type logHandler struct {
 }
 
 func (h logHandler) Enabled(_ context.Context, level slog.Level) bool {
-	return level >= slog.LevelInfo && !h.process.dead.Load()
+	return (level >= slog.LevelInfo || *debug) && !h.process.dead.Load()
 }
 
 func (h logHandler) WithGroup(string) slog.Handler { return h }
@@ -81,7 +81,9 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 	if l.counts[h.member] == nil {
 		l.counts[h.member] = map[string]int{}
 	}
-	l.counts[h.member][r.Message]++
+	if r.Level >= slog.LevelInfo {
+		l.counts[h.member][r.Message]++
+	}
 	_, err := fmt.Fprintln(l.out, line.String())
 	return err
 }

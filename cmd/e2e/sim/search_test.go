@@ -33,6 +33,7 @@ var (
 	known    = flag.String("known", "", "a regular expression for violations after which a run continues; they still fail it")
 	stop     = flag.Bool("stop", false, "begin no further seed after a failure")
 	keep     = flag.Bool("keep", false, "also keep the timeline and the logs of runs that pass")
+	debug    = flag.Bool("debug", false, "also log at the level debug")
 	profile  = flag.String("profile", "", "the file for a CPU profile of the run")
 	childDir = flag.String("child", "", "set for the process of one run: its directory")
 	defect   = flag.String("defect", "", "a defect of the simulated machines, to prove the checks")
@@ -63,7 +64,7 @@ func simulate(t *testing.T, seed uint64, scenario func(*world), flags ...string)
 	}
 	child := exec.CommandContext(t.Context(), os.Args[0], append([]string{
 		"-test.run=^" + t.Name() + "$", fmt.Sprint("-seed=", seed), "-seeds=1", "-child=" + dir, "-only=" + *only, "-profile=" + *profile, "-defect=" + *defect,
-		"-known=" + *known,
+		"-known=" + *known, fmt.Sprint("-debug=", *debug),
 	}, flags...)...)
 	child.Env = []string{"GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=8GiB", "GODEBUG=tracebacklabels=1", "TMPDIR=" + filepath.Join(dir, "files")}
 	output, ended := child.CombinedOutput()

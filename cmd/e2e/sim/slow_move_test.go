@@ -141,9 +141,9 @@ func repairBesideMove(c *cluster, begun func()) {
 	if hot == nil {
 		return
 	}
-	table := need(get[api.Ring](c, api.RingPath))
+	table, successor := need(get[api.Ring](c, api.RingPath)), c.servers[len(c.servers)-1]
 	s := pick(c.world, slices.DeleteFunc(c.of(identity.Node), func(s *server) bool {
-		return table.Partitions[hot.ID].Holds(s.id) || !slices.ContainsFunc(table.Partitions, func(p api.Partition) bool { return p.Holds(s.id) })
+		return s == successor || table.Partitions[hot.ID].Holds(s.id) || !slices.ContainsFunc(table.Partitions, func(p api.Partition) bool { return p.Holds(s.id) })
 	})...)
 	if s == nil {
 		return

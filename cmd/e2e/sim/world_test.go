@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime/pprof"
 	"strings"
 	"sync"
 	"time"
@@ -75,6 +76,7 @@ func runWorld(seed uint64, dir string, scenario func(*world)) int {
 	select {
 	case <-ended:
 	case <-failed.Done():
+		must(pprof.Lookup("goroutine").WriteTo(need(os.Create(filepath.Join(dir, "stacks"))), 1))
 		w.mu.Lock()
 		w.describeClusters()
 		w.mu.Unlock()
