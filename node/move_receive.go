@@ -329,8 +329,8 @@ func (in *incoming) take(chunk *kringv1.SnapshotChunk) (last bool, err error) {
 	size := chunk.SizeVT()
 	in.bytes += size
 	in.node.receivedAsJoiner(in.Partition, viaSnapshot, size)
-	in.node.moveProgress.takes(in.Partition, size)
 	if len(items) > 0 {
+		in.node.moveProgress.takes(in.Partition, size)
 		if err := in.install.Add(items); err != nil {
 			return false, fmt.Errorf("node: partition %d: what was received cannot be stored: %w", in.Partition, err)
 		}
