@@ -70,6 +70,12 @@ func newAddresses(c *cluster, begun func()) {
 		return err
 	})
 	c.updateJoin()
+	for _, s := range c.of(identity.Node) {
+		if c.fragile { // a node without a readable directory trusts only its --join, and its log says so
+			s.kill()
+			s.start()
+		}
+	}
 }
 
 func newDisk(c *cluster, begun func()) {

@@ -54,12 +54,12 @@ func ofDocument[T any](c *cluster, path string, judge func(*T) (found any, wrong
 	}
 }
 
-// verify checks a claim at once. Only a gateway or a coordinator with a fault may answer with an older state.
+// verify checks a claim at once. A cached ring may be older only until the gateways have noticed a fault of theirs or of a coordinator.
 func (c *cluster) verify(what string, holds claim) {
 	var wrong string
 	c.await("an answer about "+what, func() (err error) {
 		if wrong, err = holds(); err == nil && slices.ContainsFunc(c.of(identity.Coordinator, identity.Gateway), func(s *server) bool {
-			return !s.calmFor(time.Second)
+			return !s.calmFor(noticeWithin)
 		}) {
 			return errorOf(wrong)
 		}
