@@ -102,7 +102,7 @@ func (m *Member) serveHTTP(
 	if config.RedisTLSListener, err = m.listenRedisTLS(c, &h); err != nil {
 		return nil, err
 	}
-	config.Registry, config.Client, config.Heartbeat, config.Control = registry, b, coordinators.Heartbeat, coordinators
+	config.Registry, config.Client, config.Heartbeat, config.Control = registry, b, b.heartbeat, coordinators
 	config.AskAccess, config.NoteBusy, config.AuditWrites = askAccess(c.Security.DialOptions(identity.Node)), b.noteBusy, c.AuditWrites
 	config.Secure = c.Security.File != nil && !c.Security.SendPlain
 	if file := c.Security.File; file != nil {
@@ -189,6 +189,19 @@ type backend struct {
 	coordinators *client.Coordinators
 	gossip       *gossip.Gossip
 	client       atomic.Pointer[client.Client] // nil until it is open
+	named        atomic.Uint64                 // the version of the partition map in the last answer to a heartbeat
+}
+
+// heartbeat sends one. If the cached ring lacks the version of the last answer, its own connections carry the heartbeat. It then learns
+// that version, and leaves a coordinator that has fallen silent.
+func (b *backend) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) (*kringv1.HeartbeatResponse, error) {
+	through := b.coordinators
+	if c := b.client.Load(); c != nil && req.GetTableVersion() < b.named.Load() {
+		through = c.Coordinators()
+	}
+	resp, err := through.Heartbeat(ctx, req)
+	b.named.Store(resp.GetTableVersion())
+	return resp, err
 }
 
 // noteBusy is called only once there is a partition map, so the client is open.
