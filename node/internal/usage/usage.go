@@ -10,6 +10,7 @@ import (
 	"time"
 
 	keyusage "github.com/kringdb/kring/internal/usage"
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/wire"
@@ -21,6 +22,9 @@ import (
 
 // maxCalls run at a time. Each holds up to 20 MB, and all share the time of one.
 const maxCalls = 4
+
+// refuseAfter delays the refusal of further calls. Callers that repeat at once would otherwise take the time of reads and writes.
+const refuseAfter = 100 * time.Millisecond
 
 // Server tells gateways which keys take the space.
 type Server struct {
@@ -49,10 +53,12 @@ func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kr
 	if err := checkRequest(req, count); err != nil {
 		return nil, err
 	}
-	defer s.calls.Add(-1)
 	if s.calls.Add(1) > maxCalls {
+		s.calls.Add(-1)
+		backoff.Pause(ctx, refuseAfter)
 		return nil, kverr.Retry(kverr.Busy, time.Second, "this node already measures its keys for other callers: try again")
 	}
+	defer s.calls.Add(-1)
 	allowed := time.Duration(req.GetMillis()) * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, allowed)
 	defer cancel()
