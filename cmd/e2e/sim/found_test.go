@@ -4,6 +4,7 @@ package sim
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -42,5 +43,22 @@ func TestReplacedNodeEnds(t *testing.T) {
 func TestSlowMoveSparesASmallDisk(t *testing.T) {
 	play(t, 1, func(c *cluster) {
 		c.check(progress, calmOperations().try(c, "small-disk-move"), "no slow move has begun")
+	})
+}
+
+// The gateway follows one of the coordinators. A cut closes no connection, so only the answers to heartbeats show the newer map.
+func TestGatewayLeavesASilentCoordinator(t *testing.T) {
+	play(t, 3, func(c *cluster) {
+		for _, s := range c.of(identity.Coordinator) {
+			mend, end := c.network.Isolate(s.ip), s.trouble()
+			c.sleep(time.Second)
+			began := time.Now()
+			defaultTTL(c, func() {})
+			const beforeKeepalive = 11 * time.Second // gRPC ends a silent connection later than that
+			c.check(progress, time.Since(began) < beforeKeepalive, "the gateway has shown a setting only after %v", time.Since(began))
+			mend()
+			end()
+			c.heal()
+		}
 	})
 }

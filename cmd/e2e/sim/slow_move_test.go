@@ -82,6 +82,7 @@ func (c *cluster) findTransfer(is func(*api.Transfer) bool) error {
 
 // writeUntilMoved writes so many bytes a second to the hot partition, until it has a new copy. Meanwhile it keeps calling look.
 func (c *cluster) writeUntilMoved(before *api.Partition, rate time.Duration, look func()) {
+	c.announcedWait = max(c.announcedWait, patience) // other copies and a backup share the rate
 	ended := false
 	writer := c.beside(func() {
 		for i := 0; !ended; i++ {
