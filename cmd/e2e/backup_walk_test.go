@@ -181,6 +181,7 @@ func TestDocumentedWalks(t *testing.T) {
 	w.follow(examples[4])
 	w.follow(examples[5])
 	require.Contains(t, w.run("kring rebalance limits"), "20.0 MiB/s")
+	w.run("kring rebalance limits --node-rate 100K && kring rebalance limits --node-rate 20M") // a stored --repair-floor would refuse that
 	require.Contains(t, w.run("kring coordinator restore s3://backups/kring --decrypt-with backup.key --id c9 --data c9"), "tokens: root, shop")
 	for key, data := range bucket.Objects() {
 		require.NotRegexp(t, "confidential|users/|shop/", string(data), key)

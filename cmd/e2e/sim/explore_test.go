@@ -123,6 +123,7 @@ func (c *cluster) heal() {
 	}
 	c.await(c.prefix+"the cluster heals", c.notWhole)
 	if c.damaged {
+		c.sleep(2 * time.Second) // a gateway may still be connecting to a node that has just returned
 		r := c.kring("check", "--wait")
 		c.check(progress, r.err() == nil, "kring check fails, although each partition has intact copies: %s", r.output)
 		c.await(c.prefix+"the cluster heals after its check", c.notWhole)

@@ -183,6 +183,7 @@ func (w *world) await(goal string, missing func() error) {
 	began := time.Now()
 	err := missing()
 	for pause := 200 * time.Millisecond; err != nil && time.Since(began) < patience+w.announcedWait; pause = min(pause*3/2, 2*time.Second) {
+		w.logs.write(fmt.Sprintf("%8.3f   awaits %s: %.2000v\n", time.Since(w.began).Seconds(), goal, err))
 		w.sleep(pause)
 		err = missing()
 	}
