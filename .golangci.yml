@@ -223,7 +223,7 @@ linters:
         proto-is-the-bottom:
           files: ["${base-path}/proto/**"]
           list-mode: lax
-          allow: [github.com/kringdb/kring/proto, github.com/kringdb/kring/internal/system$]
+          allow: [github.com/kringdb/kring/proto, github.com/kringdb/kring/internal/system$, github.com/kringdb/kring/internal/testkit]
           deny:
             - {pkg: github.com/kringdb/kring, desc: proto is below everything}
         gateway-is-alone:

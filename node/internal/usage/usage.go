@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	keyusage "github.com/kringdb/kring/internal/usage"
 	"github.com/kringdb/kring/internal/backoff"
+	keyusage "github.com/kringdb/kring/internal/usage"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/wire"
