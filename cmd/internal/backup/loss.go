@@ -67,8 +67,8 @@ func (r *taker) ends(ctx context.Context, c *archive.Catalog) (all []end, err er
 	return []end{chained, alone}, err
 }
 
-// findLoss adds a loss to r.losses if it finds a new one, and reports that.
-func (r *taker) findLoss(ctx context.Context, c *archive.Catalog) (bool, error) {
+// findLosses adds a loss to r.losses for each end that has lost writes, and reports whether any is new.
+func (r *taker) findLosses(ctx context.Context, c *archive.Catalog) (found bool, _ error) {
 	ends, err := r.ends(ctx, c)
 	if err != nil || len(ends) == 0 {
 		return false, err
@@ -88,10 +88,10 @@ func (r *taker) findLoss(ctx context.Context, c *archive.Catalog) (bool, error) 
 		}
 		if kind != "" {
 			r.losses = append(r.losses, archive.Loss{Kind: kind, Before: e.Moment, Backup: e.Backup, Source: e.Source})
-			return true, nil
+			found = true
 		}
 	}
-	return false, nil
+	return found, nil
 }
 
 // compare returns the kind of the loss between an end and the positions at; empty: nothing shows one.
@@ -175,7 +175,7 @@ func (r *taker) forgotten(e end, at *kringv1.BackupPositions) bool {
 
 // noteLossEarly saves a loss in the checkpoint, because the logs that show it may be gone when a later run completes the backup.
 func (r *taker) noteLossEarly(ctx context.Context, w *writer, c *archive.Catalog) error {
-	found, err := r.findLoss(ctx, c)
+	found, err := r.findLosses(ctx, c)
 	w.m.Losses = r.losses
 	if !found {
 		return err
@@ -185,7 +185,7 @@ func (r *taker) noteLossEarly(ctx context.Context, w *writer, c *archive.Catalog
 
 // addLosses gives a manifest the held losses. A standby has lost nothing once it has reached the same moment of its source again.
 func (r *taker) addLosses(ctx context.Context, m *archive.Manifest, c *archive.Catalog) error {
-	_, err := r.findLoss(ctx, c)
+	_, err := r.findLosses(ctx, c)
 	m.Losses = slices.DeleteFunc(archive.Held(r.losses, c.Sizes), func(l archive.Loss) bool { return l.Source != 0 && m.Source >= l.Source })
 	return err
 }
@@ -193,7 +193,7 @@ func (r *taker) addLosses(ctx context.Context, m *archive.Manifest, c *archive.C
 // Release ends the hold on the last moment before a loss, and reports whether the target has held it. It may be repeated. If the target
 // holds nothing, it accepts any moment before the last backup, because a standby may have found a loss that no backup records.
 func Release(ctx context.Context, t target.Target, o archive.Common, before time.Time) (held bool, _ error) {
-	c, err := archive.ReadCatalog(ctx, t, o, time.Now())
+	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil || archive.Listed(c.Sizes, archive.ReleaseMarker(before)) {
 		return false, err
 	}

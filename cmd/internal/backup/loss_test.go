@@ -80,3 +80,57 @@ func TestRestoreThatOnlyRestoredCoordinatorsRememberNeedsItsMoment(t *testing.T)
 	_, err = readback.Restore(t.Context(), c, to, o)
 	require.NoError(t, err)
 }
+
+// TestInterruptedBackupHoldsEveryEnd has a backup that is dated before the end of the continuous backup, although it is newer.
+func TestInterruptedBackupHoldsEveryEnd(t *testing.T) {
+	s := startStream(t)
+	c, to := s.c, s.to
+	old := c.snapshot()
+	c.churn(20)
+	_, err := s.step(t.Context(), true)
+	require.NoError(t, err)
+	c.millis -= time.Hour.Milliseconds()
+	c.churn(20)
+	last := take(t, c, to)
+	c.logs, c.run = old.logs, c.run+1
+	_, _, err = newTaker(t.Context(), c, to, taking()).begin(t.Context())
+	require.NoError(t, err)
+	c.churn(200)
+	trimLogs(c)
+	losses := take(t, c, to).Manifest.Losses
+	require.Len(t, losses, 2)
+	require.Equal(t, last.Moment, losses[1].Before)
+}
+
+// TestLossStaysHeldAfterTheClockWasBehind has more backups than a new one usually reads.
+func TestLossStaysHeldAfterTheClockWasBehind(t *testing.T) {
+	c, to := backedUp(t)
+	for range archive.NearManifests {
+		take(t, c, to)
+	}
+	require.NotContains(t, to.files, archive.MisdatedMarker)
+	c.millis -= time.Hour.Milliseconds()
+	old := c.snapshot()
+	c.put("lost", "value")
+	before := take(t, c, to).Moment
+	c.setBack(old)
+	after := take(t, c, to)
+	require.Equal(t, archive.Rollback, after.Follows)
+	newest, err := readback.Restore(t.Context(), newModel("new", 1, 1), to, restoringAll())
+	require.NoError(t, err)
+	require.Equal(t, after.Moment, newest.Moment)
+
+	c.millis += 2 * time.Hour.Milliseconds()
+	delete(to.files, archive.MisdatedMarker)
+	require.Empty(t, take(t, c, to).Manifest.Losses, "this backup has not seen the loss")
+	losses, err := readback.Held(t.Context(), to, quiet)
+	require.NoError(t, err)
+	require.Len(t, losses, 1)
+	for _, kept := range []int{3, 1} {
+		pruned, err := Prune(t.Context(), c, to, quiet, Retention{Last: 1}, true)
+		require.NoError(t, err)
+		require.Equal(t, kept, pruned.Kept)
+		_, err = Release(t.Context(), to, quiet, before)
+		require.NoError(t, err)
+	}
+}

@@ -230,7 +230,7 @@ func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupN
 		used[moment.UnixMilli()] = "a restore of it is not finished. Complete that, or run 'kring restore --abandon'"
 	}
 	for _, l := range c.Held() {
-		used[c.LossRecord().Moment.UnixMilli()] = "it is the newest one that records a held loss: take another backup first"
+		used[c.RecordOf(l).Moment.UnixMilli()] = "it is the newest one that records a held loss: take another backup first"
 		used[l.Backup.UnixMilli()] = fmt.Sprintf("%s. %s", l, l.Advice(c.Target.String()))
 	}
 	return used, nil

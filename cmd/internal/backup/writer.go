@@ -118,6 +118,9 @@ func (w *writer) finish(ctx context.Context, moment time.Time, before *archive.C
 	}
 	if !w.m.Moment.After(w.m.After) {
 		w.m.Order = w.m.After.Add(time.Millisecond)
+		if err := archive.PutOnce(ctx, w.target, archive.MisdatedMarker, nil); err != nil {
+			return err
+		}
 	}
 	for i := range w.m.Losses {
 		if l := &w.m.Losses[i]; l.After.IsZero() {

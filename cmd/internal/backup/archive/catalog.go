@@ -115,12 +115,12 @@ func ReadCatalog(ctx context.Context, t target.Target, o Common, near time.Time)
 }
 
 // ReadManifests reads the manifests of a listing. If near is not zero, it reads only the newest ones, and the newest up to
-// that time. Those include the backup that was taken last, also if a clock was wrong. Such a catalog may lack chains.
+// that time. Such a catalog may lack chains. If a clock was wrong, it reads all, because any of them may be the last one.
 func ReadManifests(ctx context.Context, t target.Target, o Common, sizes map[string]int64, near time.Time) (*Catalog, error) {
 	c := &Catalog{Target: t, Sizes: sizes}
 	c.setAsideBarriers(ctx)
 	wanted := Moments(sizes)
-	if !near.IsZero() {
+	if !near.IsZero() && !Listed(sizes, MisdatedMarker) {
 		end := sort.Search(len(wanted), func(i int) bool { return wanted[i].After(near) })
 		wanted = slices.Concat(wanted[max(end-NearManifests, 0):end], wanted[max(len(wanted)-NearManifests, end):])
 	}

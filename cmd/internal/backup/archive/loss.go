@@ -80,22 +80,30 @@ func Held(losses []Loss, sizes map[string]int64) []Loss {
 	return slices.DeleteFunc(append([]Loss{}, losses...), func(l Loss) bool { return Listed(sizes, ReleaseMarker(l.Before)) })
 }
 
-// Held returns the losses that no operator has released, oldest first.
+// Held returns the losses that no operator has released, oldest first. Older releases do not repeat them, and many of their backups hide
+// them from the next one. So a loss that a later manifest omits stays held, unless it is a standby's, which ends without an operator.
 func (c *Catalog) Held() []Loss {
-	if info := c.LossRecord(); info != nil {
-		return Held(info.Manifest.Losses, c.Sizes)
+	var all []Loss
+	for _, info := range c.Backups {
+		if m := info.Manifest; m != nil && m.Losses != nil {
+			all = append(slices.DeleteFunc(all, func(l Loss) bool { return l.Source != 0 || m.records(l) }), m.Losses...)
+		}
 	}
-	return []Loss{}
+	return Held(all, c.Sizes)
 }
 
-// LossRecord returns the backup whose list of losses counts; nil: there is none. Older releases do not repeat the list.
-func (c *Catalog) LossRecord() *Info {
+// RecordOf returns the newest backup that records a loss; nil: none does.
+func (c *Catalog) RecordOf(l Loss) *Info {
 	for _, info := range slices.Backward(c.Backups) {
-		if info.Manifest != nil && info.Manifest.Losses != nil {
+		if info.Manifest != nil && info.Manifest.records(l) {
 			return info
 		}
 	}
 	return nil
+}
+
+func (m *Manifest) records(l Loss) bool {
+	return slices.ContainsFunc(m.Losses, func(own Loss) bool { return own.Before.Equal(l.Before) })
 }
 
 // follows returns the kind of the loss that came between the backup and the one before; empty: none did.

@@ -17,6 +17,7 @@ import (
 //	damaged-FILE                        a check has found FILE damaged
 //	damaged-segment-FOLDER-NUMBER       the same for a segment
 //	identity-RANDOM                     tells the coordinators which target a continuous backup writes to
+//	misdated                            a backup was dated before an earlier one, so names do not show the order
 //	released-MOMENT                     an operator has released the loss after MOMENT
 //	restoring-MOMENT-SINCE-WHERE-RANGE  a restore needs the backup of MOMENT
 //	successor-MOMENT-WHERE              a cluster was restored from this target, whose last backup was that of MOMENT
@@ -29,6 +30,7 @@ const (
 	DamagedSegmentPrefix = DamagedPrefix + "segment-"
 	IdentityPrefix       = "identity-"
 	IdentityLetters      = 16
+	MisdatedMarker       = "misdated"
 	ReleasedPrefix       = "released-"
 	pinLayout            = "restoring-%d-%d-%8s-%8s"
 	SuccessorPrefix      = "successor-"

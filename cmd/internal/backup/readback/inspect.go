@@ -130,11 +130,7 @@ func countKeys(ctx context.Context, i *archive.Info, t target.Target, o archive.
 
 // Held returns the losses in a target that no operator has released, oldest first.
 func Held(ctx context.Context, t target.Target, o archive.Common) ([]archive.Loss, error) {
-	sizes, err := t.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	c, err := archive.ReadManifests(ctx, t, o, sizes, time.Now())
+	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err
 	}
