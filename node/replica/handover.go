@@ -70,11 +70,11 @@ func (c *Core) close(p *partition, to ring.Replica, stuck bool) {
 	c.activate(p)
 }
 
-// canTake reports whether r could become p's primary at once.
+// canTake reports whether r could become p's primary at once. A node that is stopping would only hand p back.
 func (c *Core) canTake(p *partition, r ring.Replica) bool {
 	for i := range p.members {
 		if m := &p.members[i]; m.peer.replica == r {
-			return p.config.IsInSync(r) && c.usable(m.peer) && m.knows
+			return p.config.IsInSync(r) && c.usable(m.peer) && m.knows && !m.peer.leaving
 		}
 	}
 	return false

@@ -118,6 +118,18 @@ func TestSidelinedPrimaryHandsOver(t *testing.T) {
 	require.Empty(t, r.nodes[2].changes, "only one copy stays out")
 }
 
+func TestNoHandoverToANodeThatIsStopping(t *testing.T) {
+	r := threeOpen(t)
+	r.nodes[2].core.Step(r.now, &Leave{})
+	r.pass(2 * tickEvery)
+	r.advise("n1", "n2")
+	for _, change := range r.nodes[0].changes {
+		require.Equal(t, r.nodes[0].replica, change.Desired.Primary)
+	}
+	r.advise("n1")
+	require.Equal(t, r.nodes[1].replica, r.accept(0).Desired.Primary)
+}
+
 func TestSidelinedReplicaThatCannotBeSpared(t *testing.T) {
 	for name, settings := range map[string]Configure{
 		"all copies are needed to write": {MinInSync: 3, Replicas: 3},
