@@ -26,6 +26,7 @@ type moveProgress struct {
 
 // incomingMove is the move of one copy to this node.
 type incomingMove struct {
+	mapped   bool // the partition map shows it. The primary may have started its snapshot before that
 	from     ring.Replica
 	started  time.Time
 	phase    kringv1.TransferProgress_Phase
@@ -40,20 +41,35 @@ func (a *moveProgress) moved(self ring.Replica, partitions []ring.Partition) {
 	defer a.mu.Unlock()
 	for i := range partitions {
 		p := &partitions[i]
-		known := a.of[p.ID]
-		switch {
-		case !p.IsJoining(self):
-			delete(a.of, p.ID)
+		switch known := a.of[p.ID]; {
+		case p.IsJoining(self):
+			a.open(p.ID, p.Primary).mapped = true
 		case known != nil:
-			known.from = p.Primary
-		default:
-			if a.of == nil {
-				a.of = make(map[ring.PartitionID]*incomingMove)
-			}
-			a.of[p.ID] = &incomingMove{from: p.Primary, started: time.Now(), phase: kringv1.TransferProgress_PHASE_WAITING}
+			known.mapped = false
+			a.closeIfOver(p.ID)
 		}
 	}
-	a.joins.Store(int64(len(a.of)))
+}
+
+// open returns the move of a partition, which may be new. mu must be held.
+func (a *moveProgress) open(id ring.PartitionID, from ring.Replica) *incomingMove {
+	if a.of == nil {
+		a.of = make(map[ring.PartitionID]*incomingMove)
+	}
+	if a.of[id] == nil {
+		a.of[id] = &incomingMove{started: time.Now(), phase: kringv1.TransferProgress_PHASE_WAITING}
+		a.joins.Add(1)
+	}
+	a.of[id].from = from
+	return a.of[id]
+}
+
+// closeIfOver forgets a move that is not in the partition map, and receives no snapshot. mu must be held.
+func (a *moveProgress) closeIfOver(id ring.PartitionID) {
+	if x := a.of[id]; !x.mapped && x.phase != kringv1.TransferProgress_PHASE_SNAPSHOT {
+		delete(a.of, id)
+		a.joins.Add(-1)
+	}
 }
 
 // note changes the progress of a partition, if this node joins it.
@@ -69,10 +85,11 @@ func (a *moveProgress) note(id ring.PartitionID, change func(*incomingMove)) {
 }
 
 // begins records that a snapshot of about this many bytes has started.
-func (a *moveProgress) begins(id ring.PartitionID, bytes uint64) {
-	a.note(id, func(x *incomingMove) {
-		x.phase, x.snapshot, x.total = kringv1.TransferProgress_PHASE_SNAPSHOT, 0, bytes
-	})
+func (a *moveProgress) begins(id ring.PartitionID, from ring.Replica, bytes uint64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	x := a.open(id, from)
+	x.phase, x.snapshot, x.total = kringv1.TransferProgress_PHASE_SNAPSHOT, 0, bytes
 }
 
 // takes records that a part of a snapshot has arrived.
@@ -87,6 +104,7 @@ func (a *moveProgress) ends(id ring.PartitionID, whole bool) {
 		if whole {
 			x.phase, x.total = kringv1.TransferProgress_PHASE_LOG, x.snapshot
 		}
+		a.closeIfOver(id)
 	})
 }
 

@@ -24,7 +24,7 @@ func TestMoveProgress(t *testing.T) {
 	a.moved(self, all)
 	require.Len(t, a.tell(), maxMovesTold)
 
-	a.begins(299, 100)
+	a.begins(299, primary, 100)
 	a.takes(299, 70)
 	a.logged(&replica.Frame{Appends: []replica.Append{
 		{Partition: 298, Entries: []replica.Encoded{{Bytes: make([]byte, 5)}, {Bytes: make([]byte, 6)}}}, {Partition: 297},
@@ -49,7 +49,7 @@ func TestMoveProgress(t *testing.T) {
 	require.EqualValues(t, 150, a.tell()[0].BytesTotal, "the estimate was too low")
 	a.ends(299, false)
 	require.EqualValues(t, 298, a.tell()[0].Partition, "it failed, and waits again")
-	a.begins(299, 100)
+	a.begins(299, primary, 100)
 	require.Zero(t, a.tell()[0].BytesDone, "from the beginning")
 	a.takes(299, 60)
 	a.ends(299, true)
@@ -65,4 +65,20 @@ func TestMoveProgress(t *testing.T) {
 	a.moved(self, []ring.Partition{inSync, {ID: 298, Epoch: 3, Primary: primary, InSync: []ring.Replica{primary}}})
 	require.Equal(t, kringv1.TransferProgress_PHASE_WAITING, a.tell()[0].Phase, "both are over")
 	require.EqualValues(t, 298, a.joins.Load())
+}
+
+func TestProgressOfASnapshotThatBeginsBeforeTheMapArrives(t *testing.T) {
+	self, primary := ring.Replica{Node: "n4", Store: 4}, ring.Replica{Node: "n1", Store: 1}
+	var a moveProgress
+	for id := range ring.PartitionID(2) {
+		a.begins(id, primary, 100)
+		a.takes(id, 70)
+		a.moved(self, []ring.Partition{{ID: id, Epoch: 1, Primary: primary}})
+	}
+	a.moved(self, []ring.Partition{{Epoch: 2, Primary: primary, Joining: []ring.Replica{self}}})
+	a.ends(1, false)
+	told := a.tell()
+	require.Len(t, told, 1, "no map has shown the other move")
+	require.Equal(t, kringv1.TransferProgress_PHASE_SNAPSHOT, told[0].Phase)
+	require.EqualValues(t, 70, told[0].BytesDone)
 }

@@ -349,7 +349,7 @@ func (in *incoming) begin(header *kringv1.SnapshotHeader) error {
 		return fmt.Errorf("node: partition %d: new generation: %w", in.Partition, err)
 	}
 	in.install, in.header = install, header
-	in.node.moveProgress.begins(in.Partition, header.GetBytes())
+	in.node.moveProgress.begins(in.Partition, in.From, header.GetBytes())
 	in.node.engine.step(&replica.Installing{Partition: in.Partition, Epoch: in.Epoch, Generation: install.Generation()})
 	return nil
 }
