@@ -74,9 +74,10 @@ const (
 	rejoinEvery        = 5 * time.Second        // interval between calls to configured addresses that no live member has
 	searchLeast        = 500 * time.Millisecond // the same interval while no coordinator is alive; see rejoinPause
 	searchPerMember    = 20 * time.Millisecond
-	joinTells          = 10 * time.Second // interval between warnings while no other member has been reached
-	lookupTimeout      = 2 * time.Second  // a name may appear while a name server still looks elsewhere for it
-	maxCalls           = 16               // addresses that are contacted at the same time
+	seekPerMember      = 100 * time.Millisecond // so all members together make ten exchanges a second; see seekCoordinators
+	joinTells          = 10 * time.Second       // interval between warnings while no other member has been reached
+	lookupTimeout      = 2 * time.Second        // a name may appear while a name server still looks elsewhere for it
+	maxCalls           = 16                     // addresses that are contacted at the same time
 	joinBackoffFirst   = 100 * time.Millisecond
 	joinBackoffLast    = 2 * time.Second
 	askBackoffLast     = time.Second

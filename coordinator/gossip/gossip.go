@@ -356,6 +356,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	failed := make(chan error, 1)
 	beside.Go(func() { g.probeRivals(ctx) })
 	beside.Go(func() { g.askJoins(ctx) })
+	beside.Go(func() { g.seekCoordinators(ctx) })
 	beside.Go(func() {
 		if err := g.followName(ctx); err != nil {
 			failed <- err
@@ -399,7 +400,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 // has lost its disk learns of its cluster only from these calls. In a large cluster, the pause stays long, so that the
 // calls do not flood a coordinator that returns.
 func rejoinPause(members []Member) time.Duration {
-	if slices.ContainsFunc(members, func(m Member) bool { return m.Role == RoleCoordinator && m.Alive }) {
+	if slices.ContainsFunc(members, isLiveCoordinator) {
 		return rejoinEvery
 	}
 	return min(max(searchLeast, time.Duration(len(members))*searchPerMember), rejoinEvery)

@@ -83,3 +83,11 @@ func TestRejoinPause(t *testing.T) {
 	require.Equal(t, searchLeast, rejoinPause(members))
 	require.Equal(t, rejoinEvery, rejoinPause(make([]Member, 1000)))
 }
+
+func TestOnlyAMemberWithoutACoordinatorAsksOthers(t *testing.T) {
+	members := []Member{{Role: RoleCoordinator, Address: "c"}, {Role: RoleNode, Address: "self", Alive: true}, {Role: RoleNode, Address: "n", Alive: true}}
+	require.Equal(t, "n", informant(members, "self"))
+	require.Empty(t, informant(members[:2], "self"))
+	members[0].Alive = true
+	require.Empty(t, informant(members, "self"))
+}
