@@ -203,6 +203,11 @@ func (l *Remaining) away(node ring.NodeID) string {
 	case l.View.Standing(m) == ring.StandingAway:
 		return fmt.Sprintf("%s is stopping or unreachable", node)
 	}
+	for _, op := range l.Control.Open {
+		if op.GetKind() == state.OpReplace && op.GetOtherNodeId() == string(node) { // that forbids its removal
+			return fmt.Sprintf("%s is down: start it, or cancel operation %d and remove it", node, op.GetId())
+		}
+	}
 	return fmt.Sprintf("%s is down: start it, or remove it", node)
 }
 

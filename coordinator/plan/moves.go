@@ -140,6 +140,7 @@ func (m *Moves) Due(t *ring.Table, now time.Time) bool {
 // Look runs the throttle and computes the limits for the answers to heartbeats. settings must have no zero fields.
 func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now time.Time) {
 	rereplications, needs := rereplicationsOf(t, v)
+	m.pace.limit(settings.GetNodeBytesPerSecond())
 	m.pace.look(t, now)
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -27,6 +27,7 @@ type Pace struct {
 	table *ring.Table      // nil: none seen yet
 	begun time.Time        // of the present moves
 	busy  time.Time        // when a copy was last moving or finished
+	rate  uint64           // the limit of each node during the steps
 	steps []paceStep       // oldest first
 	joins map[uint64]Share // totals of open joins by operation, see Remaining.ofJoin
 
@@ -45,6 +46,15 @@ func (p *Pace) forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.table, p.begun, p.busy, p.steps, p.joins, p.accounts = nil, time.Time{}, time.Time{}, nil, nil, nil
+}
+
+// limit starts a new measurement if the rate limit has changed.
+func (p *Pace) limit(rate uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if rate != p.rate {
+		p.rate, p.busy = rate, time.Time{}
+	}
 }
 
 // look compares t with the partition map of the previous call.

@@ -98,6 +98,20 @@ func TestPaceStartsAgainAfterAPause(t *testing.T) {
 	near(t, 80*time.Second, m.remaining().MillisLeft())
 }
 
+func TestPaceStartsAgainAtAnotherLimit(t *testing.T) {
+	m := newMover(1000)
+	m.pace.limit(2)
+	m.move(500, 10*time.Millisecond)
+	m.pace.limit(2)
+	m.move(1, 10*time.Millisecond)
+	near(t, 5*time.Second, m.remaining().MillisLeft())
+	m.pace.limit(1)
+	m.move(1, time.Second)
+	require.Zero(t, m.remaining().MillisLeft())
+	m.move(3, time.Second)
+	near(t, 495*time.Second, m.remaining().MillisLeft())
+}
+
 // TestPaceBeforeTheFirstCopy uses the byte rate only for copies that take so long that they must be large.
 func TestPaceBeforeTheFirstCopy(t *testing.T) {
 	m := newMover(2)

@@ -44,7 +44,16 @@ func predictedDrain(c *cluster, begun func()) {
 	}
 	c.later = append(c.later, func() { c.undrain(s) })
 	promised := map[time.Time]time.Duration{began: time.Duration(plan.DurationMillis) * time.Millisecond}
+	var share float64
+	var throttled time.Time // when the throttle last held the moves below the limit. A remaining time follows the pace of its moment
+	cut := false            // the throttle has lowered its share, which no prediction includes
 	c.await("the drain ends", func() error {
+		if moves, err := ask(c.world, c.rest.Rebalance); err == nil && len(moves.Transfers) > 0 {
+			cut, share = cut || moves.GuardShare < share, moves.GuardShare
+			if share < 1 {
+				throttled = time.Now()
+			}
+		}
 		now, err := ask(c.world, func(ctx context.Context) (*api.Operation, error) { return c.rest.Operation(ctx, o.ID) })
 		if err != nil {
 			return err
@@ -60,18 +69,20 @@ func predictedDrain(c *cluster, begun func()) {
 	if !c.check(progress, o.State == "done" && o.Moved != nil, "the drain has ended as %+v", o) {
 		return
 	}
-	c.say("predicted: %d copies in %d ms; moved: %+v", plan.Copies, plan.DurationMillis, *o.Moved)
+	c.say("predicted: %d copies in %d ms; moved: %+v; throttled: %t", plan.Copies, plan.DurationMillis, *o.Moved, cut)
 	c.check(cost, o.Moved.Copies <= plan.Copies*3/2+2, "the dry run has announced %d copies, and %d have moved", plan.Copies, o.Moved.Copies)
 	const factor, slack = 3, 5 * time.Second
 	spared := int(c.history.installs.Load()-installs) < o.Moved.Copies // some copies have needed no snapshot
 	for at, left := range promised {
 		took := o.Ended.Sub(at)
-		c.check(truth, took <= factor*left+slack && (spared || left <= factor*took+slack),
+		faster := spared || at.After(began) && !at.After(throttled.Add(time.Second))
+		c.check(truth, (cut || took <= factor*left+slack) && (faster || left <= factor*took+slack),
 			"%v after its start, a drain has announced %v more, and has taken %v", at.Sub(began), left, took)
 	}
 }
 
-// awaitRest waits until no copy moves. A node counts as slow or low on space for some time after its fault, and copies move when that ends.
+// awaitRest waits until no copy moves, and the throttle has forgotten the last moves.
+// A node counts as slow or low on space for some time after its fault, and copies move when that ends.
 func (c *cluster) awaitRest() {
 	c.await("the moves end", func() error {
 		members, err := ask(c.world, c.rest.Members)
@@ -79,7 +90,7 @@ func (c *cluster) awaitRest() {
 			return errors.Join(err, errorOf("a node is unfit"))
 		}
 		moves, err := ask(c.world, c.rest.Rebalance)
-		if err == nil && moves.MovesLeft > 0 {
+		if err == nil && (moves.MovesLeft > 0 || moves.GuardMicros > 0) {
 			return errorOf("moves are left: " + moves.LimitedBy)
 		}
 		return err

@@ -3,6 +3,8 @@
 package sim
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -60,5 +62,21 @@ func TestGatewayLeavesASilentCoordinator(t *testing.T) {
 			end()
 			c.heal()
 		}
+	})
+}
+
+func TestDeadSuccessorCanBeRemoved(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		c.insist(words("rebalance pause"))
+		c.replace(c.of(identity.Node)[0])
+		s := c.servers[len(c.servers)-1]
+		c.await("the successor joins", c.ofNode(s, func(*api.Node) bool { return false }).err)
+		s.cutPower()
+		c.insist(words("rebalance resume"))
+		c.await("the replacement names a remedy that works", ofDocument(c, api.OperationsPath, func(d *api.Operations) (any, bool) {
+			return d.Operations, !strings.Contains(d.Operations[0].Message, fmt.Sprint("cancel operation ", d.Operations[0].ID))
+		}).err)
+		c.cancelReplacementBy(s)
+		c.dismiss(s, words("remove %s --yes", s.id), true)
 	})
 }

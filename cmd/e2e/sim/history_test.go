@@ -4,12 +4,12 @@ package sim
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/bench/faults"
-	"github.com/kringdb/kring/ring/client"
 )
 
 const (
@@ -72,21 +72,29 @@ type fullStore interface {
 // resettable excuses the resets that the history explains.
 type resettable struct {
 	fullStore
-	excuse func(unbegun bool)
+	unsynced *sync.Map // the prefixes whose watches have been reset, and have not caught up since
+	excuse   func(prefix string, unsynced bool)
 }
 
 func (s resettable) Watch(ctx context.Context, prefix, since string, take func(faults.Change)) error {
 	return s.fullStore.Watch(ctx, prefix, since, func(change faults.Change) {
-		if change.Event == "reset" {
-			s.excuse(since == string(client.NoPosition))
+		switch change.Event {
+		case "reset":
+			_, again := s.unsynced.LoadOrStore(prefix, true)
+			s.excuse(prefix, again)
+		case "synced":
+			s.unsynced.Delete(prefix)
 		}
 		take(change)
 	})
 }
 
+// newLoad also allows a second reset before a watch has caught up: it was interrupted, or a partition was offline at the first one.
 func (c *cluster) newLoad(s fullStore, config faults.LoadConfig) (load *faults.Load) {
-	load = faults.NewLoad(resettable{s, func(unbegun bool) {
-		if unbegun || c.history.mayLack(int(c.shape.MinInSync)) { // a watch that is interrupted just after a reset gets another one
+	log := slog.New(logHandler{logs: c.logs, member: "client", process: c.desk})
+	load = faults.NewLoad(resettable{s, new(sync.Map), func(prefix string, unsynced bool) {
+		log.Info("a watch is reset", "prefix", prefix, "again", unsynced)
+		if unsynced || c.history.mayLack(int(c.shape.MinInSync)) {
 			load.AllowResets(false) // for the next 30 s
 		}
 	}}, faults.NewClock(), c.random.Uint64(), config)

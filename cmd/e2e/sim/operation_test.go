@@ -163,8 +163,33 @@ func removeDead(c *cluster, begun func()) {
 		begun()
 		c.fragile, s.busy = true, true
 		s.cutPower()
+		c.cancelReplacementBy(s)
 		c.dismiss(s, words("remove %s --yes", s.id), true)
 		s.busy = false
+	}
+}
+
+// cancelReplacementBy follows the advice of a replacement whose new node is dead. The old node is then removed without a successor.
+func (c *cluster) cancelReplacementBy(s *server) {
+	old := ""
+	c.await("no replacement needs "+s.id, func() error {
+		all, err := ask(c.world, c.rest.Operations)
+		if err != nil {
+			return err
+		}
+		for i := range all.Operations {
+			if op := &all.Operations[i]; op.Kind == "replace" && op.By == s.id && op.Ended == nil {
+				old = op.Node
+				return c.kring(words("operation cancel %d", op.ID)...).err()
+			}
+		}
+		return nil
+	})
+	if old != "" {
+		c.causes += 2
+		c.achieve(words("remove %s --yes", old), ofDocument(c, api.MembersPath, func(d *api.Members) (any, bool) {
+			return d.Nodes, slices.ContainsFunc(d.Nodes, func(n api.Node) bool { return n.Node == old && n.State != "draining" })
+		}))
 	}
 }
 
