@@ -84,11 +84,11 @@ func (c *Coordinator) newerAccess(has uint64) *kringv1.AccessList {
 }
 
 func (s server) PutToken(ctx context.Context, req *kringv1.PutTokenRequest) (*kringv1.PutTokenResponse, error) {
-	return onLeader(ctx, s.Coordinator, "PutToken", req, s.putToken, peer.PutToken)
+	return operatorsChange(ctx, s.Coordinator, "PutToken", req, s.putToken, peer.PutToken)
 }
 
 func (s server) RevokeToken(ctx context.Context, req *kringv1.RevokeTokenRequest) (*kringv1.RevokeTokenResponse, error) {
-	return onLeader(ctx, s.Coordinator, "RevokeToken", req, s.revokeToken, peer.RevokeToken)
+	return operatorsChange(ctx, s.Coordinator, "RevokeToken", req, s.revokeToken, peer.RevokeToken)
 }
 
 func (s server) ListTokens(ctx context.Context, req *kringv1.ListTokensRequest) (*kringv1.ListTokensResponse, error) {

@@ -221,7 +221,7 @@ func (c *Coordinator) checkDeciding() error {
 }
 
 func (s server) AcceptMissing(ctx context.Context, req *kringv1.AcceptMissingRequest) (*kringv1.AcceptMissingResponse, error) {
-	return onLeader(ctx, s.Coordinator, "AcceptMissing", req, s.acceptMissing, peer.AcceptMissing)
+	return operatorsChange(ctx, s.Coordinator, "AcceptMissing", req, s.acceptMissing, peer.AcceptMissing)
 }
 
 // acceptMissing records that an operator accepts nodes as missing. It runs only on the leader.

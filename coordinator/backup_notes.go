@@ -24,7 +24,7 @@ func (s server) NoteBackup(ctx context.Context, req *kringv1.NoteBackupRequest) 
 }
 
 func (s server) RaiseVersions(ctx context.Context, req *kringv1.RaiseVersionsRequest) (*kringv1.RaiseVersionsResponse, error) {
-	return onLeader(ctx, s.Coordinator, "RaiseVersions", req, s.raiseVersions, peer.RaiseVersions)
+	return operatorsChange(ctx, s.Coordinator, "RaiseVersions", req, s.raiseVersions, peer.RaiseVersions)
 }
 
 // noteBackup also proposes an empty request, so that the answer has everything that was decided before.

@@ -11,7 +11,7 @@ import (
 )
 
 func (s server) SetDefaultTTL(ctx context.Context, req *kringv1.SetDefaultTTLRequest) (*kringv1.SetDefaultTTLResponse, error) {
-	return onLeader(ctx, s.Coordinator, "SetDefaultTTL", req, s.setDefaultTTL, peer.SetDefaultTTL)
+	return operatorsChange(ctx, s.Coordinator, "SetDefaultTTL", req, s.setDefaultTTL, peer.SetDefaultTTL)
 }
 
 // setDefaultTTL changes a rule, and returns when the nodes apply it. It runs only on the leader.

@@ -24,7 +24,7 @@ type fenceServer struct {
 }
 
 func (s fenceServer) ChangeFence(ctx context.Context, req *kringv1.ChangeFenceRequest) (*kringv1.FenceState, error) {
-	return onLeader(ctx, s.c, "ChangeFence", req, s.changeFence, peer.ChangeFence)
+	return operatorsChange(ctx, s.c, "ChangeFence", req, s.changeFence, peer.ChangeFence)
 }
 
 func (s fenceServer) NoteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {

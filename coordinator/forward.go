@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kringdb/kring/coordinator/gossip"
+	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -82,6 +83,22 @@ func (c *connections) close() error {
 		return fmt.Errorf("coordinator: connections: %w", err)
 	}
 	return nil
+}
+
+// cancelWithin is how long a change by an operator waits for its cancellation.
+const cancelWithin = 10 * time.Millisecond
+
+// operatorsChange is onLeader for a change that has no version to compare. While a link is cut, TCP keeps the request, and delivers it when
+// its caller has long given up. It could then undo a later command. But its cancellation follows it closely in the same connection.
+func operatorsChange[Request, Response any](
+	ctx context.Context, c *Coordinator, method string, req Request,
+	here func(context.Context, Request) (Response, error),
+	there func(peer, context.Context, Request, ...grpc.CallOption) (Response, error),
+) (none Response, _ error) {
+	if !backoff.Pause(ctx, cancelWithin) {
+		return none, kverr.New(kverr.Deadline, "the caller has given up, so this attempt changes nothing")
+	}
+	return onLeader(ctx, c, method, req, here, there)
 }
 
 // onLeader serves a call here if this coordinator leads. Otherwise it forwards the call to the leader.

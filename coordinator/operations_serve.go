@@ -14,11 +14,11 @@ import (
 )
 
 func (s server) StartOperation(ctx context.Context, req *kringv1.StartOperationRequest) (*kringv1.StartOperationResponse, error) {
-	return onLeader(ctx, s.Coordinator, "StartOperation", req, s.startOperation, peer.StartOperation)
+	return operatorsChange(ctx, s.Coordinator, "StartOperation", req, s.startOperation, peer.StartOperation)
 }
 
 func (s server) ChangeOperation(ctx context.Context, req *kringv1.ChangeOperationRequest) (*kringv1.ChangeOperationResponse, error) {
-	return onLeader(ctx, s.Coordinator, "ChangeOperation", req, s.changeOperation, peer.ChangeOperation)
+	return operatorsChange(ctx, s.Coordinator, "ChangeOperation", req, s.changeOperation, peer.ChangeOperation)
 }
 
 func (s server) ListOperations(ctx context.Context, req *kringv1.ListOperationsRequest) (*kringv1.ListOperationsResponse, error) {
@@ -26,7 +26,7 @@ func (s server) ListOperations(ctx context.Context, req *kringv1.ListOperationsR
 }
 
 func (s server) SetRebalance(ctx context.Context, req *kringv1.SetRebalanceRequest) (*kringv1.SetRebalanceResponse, error) {
-	return onLeader(ctx, s.Coordinator, "SetRebalance", req, s.setRebalance, peer.SetRebalance)
+	return operatorsChange(ctx, s.Coordinator, "SetRebalance", req, s.setRebalance, peer.SetRebalance)
 }
 
 func (s server) GetRebalance(ctx context.Context, req *kringv1.GetRebalanceRequest) (*kringv1.GetRebalanceResponse, error) {

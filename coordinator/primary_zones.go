@@ -12,7 +12,7 @@ import (
 )
 
 func (s server) SetPrimaryZones(ctx context.Context, req *kringv1.SetPrimaryZonesRequest) (*kringv1.SetPrimaryZonesResponse, error) {
-	return onLeader(ctx, s.Coordinator, "SetPrimaryZones", req, s.setPrimaryZones, peer.SetPrimaryZones)
+	return operatorsChange(ctx, s.Coordinator, "SetPrimaryZones", req, s.setPrimaryZones, peer.SetPrimaryZones)
 }
 
 // setPrimaryZones decides in which zones primaries should be. The planner then moves them. It runs only on the leader.

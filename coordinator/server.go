@@ -69,11 +69,11 @@ func (s server) ChangePartitions(ctx context.Context, req *kringv1.ChangePartiti
 func (s server) RecoverPartitions(
 	ctx context.Context, req *kringv1.RecoverPartitionsRequest,
 ) (*kringv1.RecoverPartitionsResponse, error) {
-	return onLeader(ctx, s.Coordinator, "RecoverPartitions", req, s.recoverPartitions, peer.RecoverPartitions)
+	return operatorsChange(ctx, s.Coordinator, "RecoverPartitions", req, s.recoverPartitions, peer.RecoverPartitions)
 }
 
 func (s server) RaiseLevel(ctx context.Context, req *kringv1.RaiseLevelRequest) (*kringv1.RaiseLevelResponse, error) {
-	return onLeader(ctx, s.Coordinator, "RaiseLevel", req, s.raiseLevel, peer.RaiseLevel)
+	return operatorsChange(ctx, s.Coordinator, "RaiseLevel", req, s.raiseLevel, peer.RaiseLevel)
 }
 
 // GetCluster returns the leader's view. If the leader's view is unavailable, it returns what this coordinator knows

@@ -67,7 +67,7 @@ func outOf(t *ring.Table, v plan.View, since map[ring.NodeID]int64, all *kringv1
 }
 
 func (s server) SetSideline(ctx context.Context, req *kringv1.SetSidelineRequest) (*kringv1.SetSidelineResponse, error) {
-	return onLeader(ctx, s.Coordinator, "SetSideline", req, s.setSideline, peer.SetSideline)
+	return operatorsChange(ctx, s.Coordinator, "SetSideline", req, s.setSideline, peer.SetSideline)
 }
 
 // setSideline decides what an operator requests. It runs only on the leader.

@@ -65,15 +65,15 @@ func (c *Coordinator) listOfOthers(ctx context.Context, req *kringv1.ListCoordin
 }
 
 func (s server) AddCoordinator(ctx context.Context, req *kringv1.AddCoordinatorRequest) (*kringv1.AddCoordinatorResponse, error) {
-	return onLeader(ctx, s.Coordinator, "AddCoordinator", req, s.addCoordinator, peer.AddCoordinator)
+	return operatorsChange(ctx, s.Coordinator, "AddCoordinator", req, s.addCoordinator, peer.AddCoordinator)
 }
 
 func (s server) RemoveCoordinator(ctx context.Context, req *kringv1.RemoveCoordinatorRequest) (*kringv1.RemoveCoordinatorResponse, error) {
-	return onLeader(ctx, s.Coordinator, "RemoveCoordinator", req, s.removeCoordinator, peer.RemoveCoordinator)
+	return operatorsChange(ctx, s.Coordinator, "RemoveCoordinator", req, s.removeCoordinator, peer.RemoveCoordinator)
 }
 
 func (s server) ReplaceCoordinator(ctx context.Context, req *kringv1.ReplaceCoordinatorRequest) (*kringv1.ReplaceCoordinatorResponse, error) {
-	return onLeader(ctx, s.Coordinator, "ReplaceCoordinator", req, s.replaceCoordinator, peer.ReplaceCoordinator)
+	return operatorsChange(ctx, s.Coordinator, "ReplaceCoordinator", req, s.replaceCoordinator, peer.ReplaceCoordinator)
 }
 
 func (s server) GetCoordinatorState(context.Context, *kringv1.GetCoordinatorStateRequest) (*kringv1.GetCoordinatorStateResponse, error) {

@@ -80,3 +80,14 @@ func TestDeadSuccessorCanBeRemoved(t *testing.T) {
 		c.dismiss(s, words("remove %s --yes", s.id), true)
 	})
 }
+
+// A cut link keeps a request whose command has failed. It must not take effect when the link returns.
+func TestFailedCommandTakesNoEffectLater(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		mend := c.network.Isolate(c.of(identity.Coordinator)[0].ip)
+		c.check(truth, c.kring("sideline", "n1").err() != nil, "a command succeeds without a coordinator")
+		mend()
+		c.heal()
+		c.verify("that n1 is up", c.ofNode(c.server("n1"), func(n *api.Node) bool { return n.Label != "up" }))
+	})
+}
