@@ -62,7 +62,7 @@ linters:
             - {pkg: github.com/kringdb/kring/coordinator/state/statetest, desc: tests only}
             - {pkg: github.com/kringdb/kring/node/store/storetest, desc: tests only}
         only-coordinator-knows-gossip-and-raft:
-          files: ["!${base-path}/coordinator/**", "!${base-path}/cmd/e2e/sim/**"]
+          files: ["!${base-path}/coordinator/**", "!${base-path}/cmd/e2e/sim/**", "!**/testkit/memgossip/**"]
           deny:
             - {pkg: github.com/hashicorp, desc: gossip and raft stay behind package coordinator}
         only-cmd-sees-cmd:

@@ -46,24 +46,25 @@ func (l *lossy) know(known *kringv1.KnownAccess) (addresses []string) {
 
 // TestRestoreKeepsRevocations: the backup is older than the last change of the tokens, which a node knows.
 func TestRestoreKeepsRevocations(t *testing.T) {
-	l := newLossy(t)
-	version := l.last.Version + 10
-	for _, c := range []struct {
-		name   string
-		backup *kringv1.AccessList // in the backup
-		known  *kringv1.KnownAccess
-		want   []string // nil: everybody may do everything
-	}{
-		{"a token was revoked", &kringv1.AccessList{Version: version - 1, Tokens: []*kringv1.Token{token("root"), token("stolen")}},
-			&kringv1.KnownAccess{List: &kringv1.AccessList{Version: version, Tokens: []*kringv1.Token{token("new"), token("root")}}}, []string{"new", "root"}},
-		{"the backup is older than all tokens", nil,
-			&kringv1.KnownAccess{List: &kringv1.AccessList{Version: version, Tokens: []*kringv1.Token{token("root")}}}, []string{"root"}},
-		{"the backup is newer", &kringv1.AccessList{Version: version, Tokens: []*kringv1.Token{token("root")}},
-			&kringv1.KnownAccess{List: &kringv1.AccessList{Version: version - 1, Tokens: []*kringv1.Token{token("stolen")}}}, []string{"root"}},
-		{"no node knows them", &kringv1.AccessList{Version: version, Tokens: []*kringv1.Token{token("root")}}, nil, []string{"root"}},
-		{"there are none", nil, &kringv1.KnownAccess{}, nil},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		version := l.last.Version + 10
+		for _, c := range []struct {
+			name   string
+			backup *kringv1.AccessList // in the backup
+			known  *kringv1.KnownAccess
+			want   []string // nil: everybody may do everything
+		}{
+			{"a token was revoked", &kringv1.AccessList{Version: version - 1, Tokens: []*kringv1.Token{token("root"), token("stolen")}},
+				&kringv1.KnownAccess{List: &kringv1.AccessList{Version: version, Tokens: []*kringv1.Token{token("new"), token("root")}}}, []string{"new", "root"}},
+			{"the backup is older than all tokens", nil,
+				&kringv1.KnownAccess{List: &kringv1.AccessList{Version: version, Tokens: []*kringv1.Token{token("root")}}}, []string{"root"}},
+			{"the backup is newer", &kringv1.AccessList{Version: version, Tokens: []*kringv1.Token{token("root")}},
+				&kringv1.KnownAccess{List: &kringv1.AccessList{Version: version - 1, Tokens: []*kringv1.Token{token("stolen")}}}, []string{"root"}},
+			{"no node knows them", &kringv1.AccessList{Version: version, Tokens: []*kringv1.Token{token("root")}}, nil, []string{"root"}},
+			{"there are none", nil, &kringv1.KnownAccess{}, nil},
+		} {
+			t.Log(c.name)
 			header, s, err := decodeBackup(l.backup)
 			require.NoError(t, err)
 			s.Access = c.backup
@@ -84,8 +85,8 @@ func TestRestoreKeepsRevocations(t *testing.T) {
 				require.GreaterOrEqual(t, tokens.encoded.GetVersion(), version)
 			}
 			p.halt()
-		})
-	}
+		}
+	})
 }
 
 // TestAdoptTokensAgain: an attempt to take over the tokens was cut off. The next one completes it.
@@ -113,32 +114,33 @@ func TestAdoptTokensAgain(t *testing.T) {
 
 // TestRebuildKeepsTokens checks which tokens a cluster has after it was rebuilt from its nodes.
 func TestRebuildKeepsTokens(t *testing.T) {
-	l := newLossy(t)
-	list := &kringv1.AccessList{Version: 9, Tokens: []*kringv1.Token{token("root")}}
-	for _, c := range []struct {
-		name   string
-		known  *kringv1.KnownAccess
-		secure bool
-		level  uint32
-		open   bool
-		tokens []string
-	}{
-		{"known", &kringv1.KnownAccess{List: list}, false, ring.TokenLevel, false, []string{"root"}},
-		{"known, with identities", &kringv1.KnownAccess{List: list}, true, ring.TokenLevel, false, []string{"root"}},
-		{"none", &kringv1.KnownAccess{}, false, ring.TokenLevel, true, nil},
-		{"not known", nil, false, ring.TokenLevel, false, nil},
-		{"not known, with identities", nil, true, ring.TokenLevel, false, nil},
-		{"not possible yet", nil, false, ring.TokenLevel - 1, true, nil},
-	} {
-		t.Run(c.name, func(t *testing.T) {
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		list := &kringv1.AccessList{Version: 9, Tokens: []*kringv1.Token{token("root")}}
+		for _, c := range []struct {
+			name   string
+			known  *kringv1.KnownAccess
+			secure bool
+			level  uint32
+			open   bool
+			tokens []string
+		}{
+			{"known", &kringv1.KnownAccess{List: list}, false, ring.TokenLevel, false, []string{"root"}},
+			{"known, with identities", &kringv1.KnownAccess{List: list}, true, ring.TokenLevel, false, []string{"root"}},
+			{"none", &kringv1.KnownAccess{}, false, ring.TokenLevel, true, nil},
+			{"not known", nil, false, ring.TokenLevel, false, nil},
+			{"not known, with identities", nil, true, ring.TokenLevel, false, nil},
+			{"not possible yet", nil, false, ring.TokenLevel - 1, true, nil},
+		} {
+			t.Log(c.name)
 			l.last.Settings.Level = c.level
 			config := RebuildConfig{RestoreConfig: l.config(l.fresh("c7")), Nodes: l.know(c.known), Secure: c.secure}
 			found, err := Rebuild(timeout(t), config, agree)
 			require.NoError(t, err)
 			require.Equal(t, c.open, found.Open)
 			require.Equal(t, c.tokens, found.Tokens)
-		})
-	}
+		}
+	})
 }
 
 // TestTokensOfANewCoordinator: a coordinator that does not have the state of its cluster yet refuses all tokens. So does
@@ -160,48 +162,52 @@ func TestTokensOfANewCoordinator(t *testing.T) {
 
 // TestBootstrapToken: a new cluster has the token when it forms. If it is revoked afterwards, it stays revoked.
 func TestBootstrapToken(t *testing.T) {
-	secret, _, err := access.NewSecret()
-	require.NoError(t, err)
-	c := prepareCluster(t, 1, 1)
-	p := c.processes[0]
-	change := p.change
-	p.change = func(cfg *Config) {
-		change(cfg)
-		cfg.Secure, cfg.BootstrapToken = true, secret
-	}
-	p.start()
-	c.allReady()
-	node := newNode(1)
-	node.newestLevel = ring.NewestLevel
-	_, err = node.register(t, p)
-	require.NoError(t, err)
-	node.beat(t, c)
-	c.formed()
-	holder, err := p.coordinator.machine.tokens().list.Find(secret, time.Now())
-	require.NoError(t, err)
-	require.Equal(t, "root", holder.Name())
-	require.NoError(t, holder.Admin())
+	virtually(t, func(t *testing.T) {
+		secret, _, err := access.NewSecret()
+		require.NoError(t, err)
+		c := prepareCluster(t, 1, 1)
+		p := c.processes[0]
+		change := p.change
+		p.change = func(cfg *Config) {
+			change(cfg)
+			cfg.Secure, cfg.BootstrapToken = true, secret
+		}
+		p.start()
+		c.allReady()
+		node := newNode(1)
+		node.newestLevel = ring.NewestLevel
+		_, err = node.register(t, p)
+		require.NoError(t, err)
+		node.beat(t, c)
+		c.formed()
+		holder, err := p.coordinator.machine.tokens().list.Find(secret, time.Now())
+		require.NoError(t, err)
+		require.Equal(t, "root", holder.Name())
+		require.NoError(t, holder.Admin())
 
-	require.NoError(t, p.coordinator.setToken(t.Context(), "root", nil))
-	require.NoError(t, (&leader{Coordinator: p.coordinator}).createFirstToken(time.Now()))
-	require.Empty(t, p.coordinator.machine.tokens().encoded.GetTokens())
+		require.NoError(t, p.coordinator.setToken(t.Context(), "root", nil))
+		require.NoError(t, (&leader{Coordinator: p.coordinator}).createFirstToken(time.Now()))
+		require.Empty(t, p.coordinator.machine.tokens().encoded.GetTokens())
+	})
 }
 
 // TestNoDecisionBeforeTheClusterID: the first leader answers calls a moment before it has stored the ID, the level and the settings.
 // A caller must be able to repeat its call.
 func TestNoDecisionBeforeTheClusterID(t *testing.T) {
-	p := prepareCluster(t, 1, 1).processes[0]
-	p.create()
-	p.coordinator.cfg.Partitions = 0 // the state refuses these settings, so the moment lasts
-	p.run()
-	await.Until(t, "a leader", p.coordinator.led.Load)
+	virtually(t, func(t *testing.T) {
+		p := prepareCluster(t, 1, 1).processes[0]
+		p.create()
+		p.coordinator.cfg.Partitions = 0 // the state refuses these settings, so the moment lasts
+		p.run()
+		await.Until(t, "a leader", p.coordinator.led.Load)
 
-	s := server{Coordinator: p.coordinator}
-	_, created := s.PutToken(timeout(t), &kringv1.PutTokenRequest{Token: token("root")})
-	_, raised := s.RaiseLevel(timeout(t), &kringv1.RaiseLevelRequest{})
-	_, registered := s.Register(timeout(t), &kringv1.RegisterRequest{})
-	for _, err := range []error{created, raised, registered} {
-		require.ErrorContains(t, err, "the cluster has no id yet")
-		require.True(t, kverr.Retryable(kverr.CodeOf(err)), err)
-	}
+		s := server{Coordinator: p.coordinator}
+		_, created := s.PutToken(timeout(t), &kringv1.PutTokenRequest{Token: token("root")})
+		_, raised := s.RaiseLevel(timeout(t), &kringv1.RaiseLevelRequest{})
+		_, registered := s.Register(timeout(t), &kringv1.RegisterRequest{})
+		for _, err := range []error{created, raised, registered} {
+			require.ErrorContains(t, err, "the cluster has no id yet")
+			require.True(t, kverr.Retryable(kverr.CodeOf(err)), err)
+		}
+	})
 }

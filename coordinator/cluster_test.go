@@ -24,6 +24,7 @@ import (
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -46,6 +47,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	system.Simulate(simulatedHost)
 	flags.Parse()
 	told := false
 	flags.Visit(func(f *flags.Flag) { told = told || f.Name == "test.parallel" })
@@ -101,6 +103,9 @@ func testLogger(id string) *slog.Logger {
 // reserve returns a free address. A stopped coordinator keeps its address, which must be free when it restarts.
 func reserve(t *testing.T) string {
 	t.Helper()
+	if h := currentHost.Load(); h != nil {
+		return fmt.Sprint("127.0.0.1:", 7000+h.ports.Add(1))
+	}
 	ports, err := freeport.Find(1)
 	require.NoError(t, err)
 	return net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))
@@ -131,11 +136,13 @@ func watchful(t *testing.T, coordinators, replicas int) *cluster {
 	return c
 }
 
-// prepareCluster creates the coordinators of a test without starting them. It also marks the test as parallel, so a
-// test may call it only once.
+// prepareCluster creates the coordinators of a test without starting them. It also marks a test on real time as parallel, so
+// that may call it only once.
 func prepareCluster(t *testing.T, coordinators, replicas int) *cluster {
 	t.Helper()
-	t.Parallel()
+	if currentHost.Load() == nil {
+		t.Parallel()
+	}
 	c := &cluster{t: t}
 	var join []string
 	for i := range coordinators {
@@ -167,7 +174,7 @@ func prepareCluster(t *testing.T, coordinators, replicas int) *cluster {
 
 func listen(t *testing.T, address string) net.Listener {
 	t.Helper()
-	return bound(t, address, func() (net.Listener, error) { return net.Listen("tcp", address) })
+	return bound(t, address, func() (net.Listener, error) { return system.Listen(address) })
 }
 
 // bound repeats open until the address is free. A process that another test starts holds copies of all sockets for a

@@ -63,70 +63,72 @@ func (p *process) watchEvents(ctx context.Context, req *kringv1.WatchEventsReque
 // TestEventsOverAFailover checks that every coordinator serves the same events. A client whose coordinator stops
 // continues at another one, without lost or repeated events.
 func TestEventsOverAFailover(t *testing.T) {
-	c := newCluster(t, 3, 3)
-	c.form(3)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var seeds []string
-	for _, p := range c.processes {
-		seeds = append(seeds, p.grpc)
-	}
-	follower, err := client.NewCoordinators(client.CoordinatorsConfig{Seeds: client.StaticSeeds(seeds...), Logger: testLogger("client")})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, follower.Close()) }()
-	got, done := make(chan *kringv1.Event, 100), make(chan error, 1)
-	first := make(chan struct{}, 1)
-	go func() {
-		done <- follower.WatchEvents(ctx, &kringv1.WatchEventsRequest{}, func(resp *kringv1.WatchEventsResponse) error {
-			select {
-			case first <- struct{}{}:
-			default:
-			}
-			for _, e := range resp.GetEvents() {
-				got <- e
-			}
-			return nil
-		})
-	}()
-	<-first
-	_, err = newNode(7).register(t, c.leader())
-	require.NoError(t, err)
-	require.Equal(t, "join of n7: began", (<-got).GetText())
-	require.Equal(t, "n7 has joined, at "+statetest.Member(7).GetAddress(), (<-got).GetText())
-	for _, p := range c.processes {
-		p.stop() // one after the other, so that the leader and the client's coordinator stop too
-		p.start()
-		p.dial()
-		c.allReady()
-	}
-	_, err = newNode(8).register(t, c.leader())
-	require.NoError(t, err)
-	require.Equal(t, "join of n8: began", (<-got).GetText(), "once, and nothing else happened")
-	cancel()
-	require.ErrorIs(t, <-done, context.Canceled)
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 3, 3)
+		c.form(3)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var seeds []string
+		for _, p := range c.processes {
+			seeds = append(seeds, p.grpc)
+		}
+		follower, err := client.NewCoordinators(client.CoordinatorsConfig{Seeds: client.StaticSeeds(seeds...), Logger: testLogger("client")})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, follower.Close()) }()
+		got, done := make(chan *kringv1.Event, 100), make(chan error, 1)
+		first := make(chan struct{}, 1)
+		go func() {
+			done <- follower.WatchEvents(ctx, &kringv1.WatchEventsRequest{}, func(resp *kringv1.WatchEventsResponse) error {
+				select {
+				case first <- struct{}{}:
+				default:
+				}
+				for _, e := range resp.GetEvents() {
+					got <- e
+				}
+				return nil
+			})
+		}()
+		<-first
+		_, err = newNode(7).register(t, c.leader())
+		require.NoError(t, err)
+		require.Equal(t, "join of n7: began", (<-got).GetText())
+		require.Equal(t, "n7 has joined, at "+statetest.Member(7).GetAddress(), (<-got).GetText())
+		for _, p := range c.processes {
+			p.stop() // one after the other, so that the leader and the client's coordinator stop too
+			p.start()
+			p.dial()
+			c.allReady()
+		}
+		_, err = newNode(8).register(t, c.leader())
+		require.NoError(t, err)
+		require.Equal(t, "join of n8: began", (<-got).GetText(), "once, and nothing else happened")
+		cancel()
+		require.ErrorIs(t, <-done, context.Canceled)
 
-	all := map[string][]uint64{}
-	for _, p := range c.processes {
-		await.Until(t, p.id+" knows all events", func() bool {
-			resp, err := p.watchEvents(timeout(t), &kringv1.WatchEventsRequest{All: true}).Recv()
-			require.NoError(t, err)
-			all[p.id] = nil
-			last := ""
-			for _, e := range resp.GetEvents() {
-				all[p.id] = append(all[p.id], e.GetId())
-				last = e.GetText()
-			}
-			return last == "n8 has joined, at "+statetest.Member(8).GetAddress()
-		})
-	}
-	require.Equal(t, all["c1"], all["c2"])
-	require.Equal(t, all["c1"], all["c3"])
+		all := map[string][]uint64{}
+		for _, p := range c.processes {
+			await.Until(t, p.id+" knows all events", func() bool {
+				resp, err := p.watchEvents(timeout(t), &kringv1.WatchEventsRequest{All: true}).Recv()
+				require.NoError(t, err)
+				all[p.id] = nil
+				last := ""
+				for _, e := range resp.GetEvents() {
+					all[p.id] = append(all[p.id], e.GetId())
+					last = e.GetText()
+				}
+				return last == "n8 has joined, at "+statetest.Member(8).GetAddress()
+			})
+		}
+		require.Equal(t, all["c1"], all["c2"])
+		require.Equal(t, all["c1"], all["c3"])
 
-	// An id that does not exist yet: the leader knows this, but a follower may be behind.
-	resp, err := c.leader().watchEvents(timeout(t), &kringv1.WatchEventsRequest{AfterId: 1 << 60}).Recv()
-	require.NoError(t, err)
-	require.True(t, resp.GetLost())
-	require.NotEmpty(t, resp.GetEvents())
-	_, err = c.followers()[0].watchEvents(timeout(t), &kringv1.WatchEventsRequest{AfterId: 1 << 60}).Recv()
-	statetest.Refused(t, kverr.Unavailable, kverr.FromGRPC(err))
+		// An id that does not exist yet: the leader knows this, but a follower may be behind.
+		resp, err := c.leader().watchEvents(timeout(t), &kringv1.WatchEventsRequest{AfterId: 1 << 60}).Recv()
+		require.NoError(t, err)
+		require.True(t, resp.GetLost())
+		require.NotEmpty(t, resp.GetEvents())
+		_, err = c.followers()[0].watchEvents(timeout(t), &kringv1.WatchEventsRequest{AfterId: 1 << 60}).Recv()
+		statetest.Refused(t, kverr.Unavailable, kverr.FromGRPC(err))
+	})
 }

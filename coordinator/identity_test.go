@@ -22,70 +22,74 @@ import (
 )
 
 func TestCoordinatorKeepsToItsCluster(t *testing.T) {
-	c := newCluster(t, 3, 1)
-	c.form(1)
-	id := c.leader().coordinator.machine.clusterID()
-	for _, p := range c.processes {
-		await.Until(t, "the directory names the cluster", func() bool {
-			_, kept, err := ReadIdentity(p.dir)
-			require.NoError(t, err)
-			return kept == id
-		})
-		require.Equal(t, id, p.talk.ClusterID())
-		require.Equal(t, id, p.coordinator.consensus.Cluster())
-		for cluster, welcome := range map[string]bool{"": true, id: true, "other": false} {
-			_, err := p.client().GetCluster(guard.ForCluster(timeout(t), cluster), &kringv1.GetClusterRequest{})
-			if welcome {
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 3, 1)
+		c.form(1)
+		id := c.leader().coordinator.machine.clusterID()
+		for _, p := range c.processes {
+			await.Until(t, "the directory names the cluster", func() bool {
+				_, kept, err := ReadIdentity(p.dir)
 				require.NoError(t, err)
-			} else {
-				statetest.Refused(t, kverr.WrongCluster, kverr.FromGRPC(err))
+				return kept == id
+			})
+			require.Equal(t, id, p.talk.ClusterID())
+			require.Equal(t, id, p.coordinator.consensus.Cluster())
+			for cluster, welcome := range map[string]bool{"": true, id: true, "other": false} {
+				_, err := p.client().GetCluster(guard.ForCluster(timeout(t), cluster), &kringv1.GetClusterRequest{})
+				if welcome {
+					require.NoError(t, err)
+				} else {
+					statetest.Refused(t, kverr.WrongCluster, kverr.FromGRPC(err))
+				}
 			}
 		}
-	}
-	swapped, err := consensus.OpenDisk(t.TempDir(), "c1", testLogger("c1"), nil)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, swapped.Close()) }()
-	require.NoError(t, swapped.SetCluster("other"))
-	require.ErrorContains(t, c.processes[0].coordinator.joinCluster(timeout(t), swapped, id), swapped.Dir()+" belongs to cluster other")
+		swapped, err := consensus.OpenDisk(t.TempDir(), "c1", testLogger("c1"), nil)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, swapped.Close()) }()
+		require.NoError(t, swapped.SetCluster("other"))
+		require.ErrorContains(t, c.processes[0].coordinator.joinCluster(timeout(t), swapped, id), swapped.Dir()+" belongs to cluster other")
+	})
 }
 
 // TestCopyOfANodeIsRefused registers a start with the same store and another address, once while the first one runs and
 // once after its end.
 func TestCopyOfANodeIsRefused(t *testing.T) {
-	c := newCluster(t, 1, 1)
-	c.allReady()
-	n, serving := newNode(1), listen(t, "127.0.0.1:0") // the first one's gRPC
-	n.member.Address = serving.Addr().String()
-	_, err := n.register(t, c.processes[0])
-	require.NoError(t, err)
-	stop := n.beat(t, c)
-	c.formed()
-	talk, err := gossip.New(gossip.Config{
-		ClusterName: "test", ID: n.member.GetNodeId(), Role: gossip.RoleNode, BindAddr: "127.0.0.1:0",
-		GRPCAddress: n.member.GetAddress(), Join: []string{c.processes[0].gossip},
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1)
+		c.allReady()
+		n, serving := newNode(1), listen(t, reserve(t)) // the first one's gRPC
+		n.member.Address = serving.Addr().String()
+		_, err := n.register(t, c.processes[0])
+		require.NoError(t, err)
+		stop := n.beat(t, c)
+		c.formed()
+		talk, err := gossip.New(gossip.Config{
+			ClusterName: "test", ID: n.member.GetNodeId(), Role: gossip.RoleNode, BindAddr: reserve(t),
+			GRPCAddress: n.member.GetAddress(), Join: []string{c.processes[0].gossip},
+		})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, talk.Close()) }()
+		leader := c.leader().coordinator
+		copied := newNode(1)
+		copied.clusterID = n.clusterID
+		copied.member.Address, copied.member.BootCount = "127.0.0.1:1", n.member.GetBootCount()+1
+		err = leader.checkCopy(leader.mapFeed.table(), copied.member)
+		statetest.Refused(t, kverr.Unavailable, err) // gossip knows nothing of the first one, but its heartbeats arrive
+		join(t, talk)
+		await.Until(t, "gossip knows the node", func() bool {
+			m, ok := c.processes[0].talk.Member(gossip.RoleNode, n.member.GetNodeId())
+			return ok && m.Alive
+		})
+		_, err = copied.register(t, c.processes[0])
+		statetest.Refused(t, kverr.WrongStore, err)
+		stop()
+		require.NoError(t, errors.Join(talk.Close(), serving.Close()))
+		known := leader.mapFeed.table().Member(ring.NodeID(n.member.GetNodeId()))
+		later := time.Now().Add(leader.cfg.SilentAfter + time.Second)
+		require.NoError(t, leader.beats.checkMoved(known, later), "an ordinary restart with a new address")
+		_, runs := leader.cfg.Gossip.Elsewhere(gossip.RoleNode, n.member.GetNodeId(), copied.member.GetAddress())
+		require.False(t, runs)
 	})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, talk.Close()) }()
-	leader := c.leader().coordinator
-	copied := newNode(1)
-	copied.clusterID = n.clusterID
-	copied.member.Address, copied.member.BootCount = "127.0.0.1:1", n.member.GetBootCount()+1
-	err = leader.checkCopy(leader.mapFeed.table(), copied.member)
-	statetest.Refused(t, kverr.Unavailable, err) // gossip knows nothing of the first one, but its heartbeats arrive
-	join(t, talk)
-	await.Until(t, "gossip knows the node", func() bool {
-		m, ok := c.processes[0].talk.Member(gossip.RoleNode, n.member.GetNodeId())
-		return ok && m.Alive
-	})
-	_, err = copied.register(t, c.processes[0])
-	statetest.Refused(t, kverr.WrongStore, err)
-	stop()
-	require.NoError(t, errors.Join(talk.Close(), serving.Close()))
-	known := leader.mapFeed.table().Member(ring.NodeID(n.member.GetNodeId()))
-	later := time.Now().Add(leader.cfg.SilentAfter + time.Second)
-	require.NoError(t, leader.beats.checkMoved(known, later), "an ordinary restart with a new address")
-	_, runs := leader.cfg.Gossip.Elsewhere(gossip.RoleNode, n.member.GetNodeId(), copied.member.GetAddress())
-	require.False(t, runs)
 }
 
 // join runs the gossip of a node until the test ends.
@@ -116,19 +120,21 @@ func TestListKeepsTheFirstGateway(t *testing.T) {
 }
 
 func TestMetricsOfALeaderEnd(t *testing.T) {
-	p := prepareCluster(t, 1, 1).processes[0]
-	p.create()
-	m := p.coordinator.metrics
-	m.ahead.Set(3)
-	m.noteMoves(plan.Counts{UnderWay: 1, Waiting: 2, Held: 3})
-	(&leader{Coordinator: p.coordinator}).endLead()
-	require.Zero(t, valueOf(t, m.ahead))
-	for _, s := range []string{"under_way", "waiting", "held"} {
-		require.Zero(t, valueOf(t, m.moves.WithLabelValues(s)), s)
-	}
-	require.NoError(t, p.talk.Close())
-	require.NoError(t, p.coordinator.cfg.Listener.Close())
-	require.NoError(t, p.coordinator.cfg.RaftListener.Close())
+	virtually(t, func(t *testing.T) {
+		p := prepareCluster(t, 1, 1).processes[0]
+		p.create()
+		m := p.coordinator.metrics
+		m.ahead.Set(3)
+		m.noteMoves(plan.Counts{UnderWay: 1, Waiting: 2, Held: 3})
+		(&leader{Coordinator: p.coordinator}).endLead()
+		require.Zero(t, valueOf(t, m.ahead))
+		for _, s := range []string{"under_way", "waiting", "held"} {
+			require.Zero(t, valueOf(t, m.moves.WithLabelValues(s)), s)
+		}
+		require.NoError(t, p.talk.Close())
+		require.NoError(t, p.coordinator.cfg.Listener.Close())
+		require.NoError(t, p.coordinator.cfg.RaftListener.Close())
+	})
 }
 
 func valueOf(t *testing.T, g prometheus.Gauge) float64 {

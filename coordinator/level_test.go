@@ -68,35 +68,37 @@ func mustMarshal(t *testing.T, m proto.Message) []byte {
 // TestRaiseLevel checks that the cluster level rises only when an operator raises it and every member supports it.
 // Afterwards older members are refused.
 func TestRaiseLevel(t *testing.T) {
-	c := newCluster(t, 3, 2)
-	c.form(2) // nodes of the first release
-	raise := func() (*kringv1.RaiseLevelResponse, error) {
-		resp, err := c.followers()[0].client().RaiseLevel(timeout(t), &kringv1.RaiseLevelRequest{})
-		return resp, kverr.FromGRPC(err)
-	}
-	_, err := raise()
-	statetest.Refused(t, kverr.Conflict, err)
-	require.ErrorContains(t, err, "node n1 runs an older release")
-	require.ErrorContains(t, err, "node n2 runs an older release")
-	require.Zero(t, c.leader().coordinator.mapFeed.table().Settings.Level)
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 3, 2)
+		c.form(2) // nodes of the first release
+		raise := func() (*kringv1.RaiseLevelResponse, error) {
+			resp, err := c.followers()[0].client().RaiseLevel(timeout(t), &kringv1.RaiseLevelRequest{})
+			return resp, kverr.FromGRPC(err)
+		}
+		_, err := raise()
+		statetest.Refused(t, kverr.Conflict, err)
+		require.ErrorContains(t, err, "node n1 runs an older release")
+		require.ErrorContains(t, err, "node n2 runs an older release")
+		require.Zero(t, c.leader().coordinator.mapFeed.table().Settings.Level)
 
-	for i := range 2 {
-		n := newNode(i + 1)
-		n.clusterID, n.newestLevel, n.member.BootCount = c.leader().coordinator.machine.clusterID(), ring.NewestLevel, 2
-		_, err := n.register(t, c.processes[0])
+		for i := range 2 {
+			n := newNode(i + 1)
+			n.clusterID, n.newestLevel, n.member.BootCount = c.leader().coordinator.machine.clusterID(), ring.NewestLevel, 2
+			_, err := n.register(t, c.processes[0])
+			require.NoError(t, err)
+			n.version = math.MaxUint64 // it has every partition map at once
+			n.beat(t, c)
+		}
+		resp, err := raise()
 		require.NoError(t, err)
-		n.version = math.MaxUint64 // it has every partition map at once
-		n.beat(t, c)
-	}
-	resp, err := raise()
-	require.NoError(t, err)
-	require.EqualValues(t, ring.NewestLevel, resp.GetLevel().GetNow())
-	require.Empty(t, resp.GetLevel().GetHeldBack())
+		require.EqualValues(t, ring.NewestLevel, resp.GetLevel().GetNow())
+		require.Empty(t, resp.GetLevel().GetHeldBack())
 
-	old := newNode(3)
-	_, err = old.register(t, c.processes[0])
-	statetest.Refused(t, kverr.WrongCluster, err)
-	require.ErrorContains(t, err, "start it with a newer release")
-	_, err = c.leader().client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{Id: "g1", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY})
-	statetest.Refused(t, kverr.WrongCluster, kverr.FromGRPC(err))
+		old := newNode(3)
+		_, err = old.register(t, c.processes[0])
+		statetest.Refused(t, kverr.WrongCluster, err)
+		require.ErrorContains(t, err, "start it with a newer release")
+		_, err = c.leader().client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{Id: "g1", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY})
+		statetest.Refused(t, kverr.WrongCluster, kverr.FromGRPC(err))
+	})
 }

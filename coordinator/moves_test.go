@@ -12,25 +12,27 @@ import (
 )
 
 func TestLimitsInAnswersToNodes(t *testing.T) {
-	c := newCluster(t, 1, 2)
-	n := c.form(2)[0]
-	await.Until(t, "limits", func() bool {
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 1, 2)
+		n := c.form(2)[0]
+		await.Until(t, "limits", func() bool {
+			resp, err := c.processes[0].client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{
+				ClusterId: n.clusterID, Id: n.member.GetNodeId(), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE,
+				StoreId: n.member.GetStoreId(), BootCount: n.member.GetBootCount(),
+			})
+			require.NoError(t, err)
+			return resp.GetTransferLimits().GetBytesPerSecond() == state.DefaultNodeBytesPerSecond
+		})
 		resp, err := c.processes[0].client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{
-			ClusterId: n.clusterID, Id: n.member.GetNodeId(), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE,
-			StoreId: n.member.GetStoreId(), BootCount: n.member.GetBootCount(),
+			ClusterId: n.clusterID, Id: "g1", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY,
+			Latency: &kringv1.LatencyCounts{UpperMicros: []uint64{1000}, Counts: []uint64{1000}, OverMillis: 200},
 		})
 		require.NoError(t, err)
-		return resp.GetTransferLimits().GetBytesPerSecond() == state.DefaultNodeBytesPerSecond
-	})
-	resp, err := c.processes[0].client().Heartbeat(timeout(t), &kringv1.HeartbeatRequest{
-		ClusterId: n.clusterID, Id: "g1", Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY,
-		Latency: &kringv1.LatencyCounts{UpperMicros: []uint64{1000}, Counts: []uint64{1000}, OverMillis: 200},
-	})
-	require.NoError(t, err)
-	require.Nil(t, resp.GetTransferLimits())
-	await.Until(t, "client latency", func() bool {
-		var r kringv1.GetRebalanceResponse
-		c.processes[0].coordinator.moves.Report(&r, time.Now())
-		return r.GetClients().GetP99Micros() >= 1000
+		require.Nil(t, resp.GetTransferLimits())
+		await.Until(t, "client latency", func() bool {
+			var r kringv1.GetRebalanceResponse
+			c.processes[0].coordinator.moves.Report(&r, time.Now())
+			return r.GetClients().GetP99Micros() >= 1000
+		})
 	})
 }

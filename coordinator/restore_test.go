@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -47,8 +46,7 @@ func (k *keeper) start(knows *kringv1.GetRecordsResponse) {
 	k.t.Helper()
 	k.knows, k.server, k.done = knows, grpc.NewServer(codec.ServerOptions()...), make(chan error, 1)
 	kringv1.RegisterRecordsServiceServer(k.server, k)
-	l, err := net.Listen("tcp", k.address)
-	require.NoError(k.t, err)
+	l := listen(k.t, k.address)
 	go func() { k.done <- k.server.Serve(l) }()
 }
 
@@ -231,53 +229,55 @@ func (l *lossy) adopted(p *process, restores uint16) {
 // TestRestoreOfAnOldBackup: until all nodes have sent their records, the restored coordinator publishes nothing and
 // decides nothing. Then it adopts the newest configurations that they know.
 func TestRestoreOfAnOldBackup(t *testing.T) {
-	l := newLossy(t)
-	header, _, err := ReadBackup(bytes.NewReader(l.backup))
-	require.NoError(t, err)
-	require.Equal(t, l.before.Version, header.GetTableVersion())
-	p := l.fresh("c7")
-	_, err = Restore(l.config(p), bytes.NewReader(l.backup))
-	require.NoError(t, err)
-	_, err = Restore(l.config(p), bytes.NewReader(l.backup))
-	require.ErrorContains(t, err, "is not empty")
-	l.keepers[0].start(l.records(0, false)) // the node has restarted
-	l.keepers[1].start(l.records(1, false))
-	p.start()
-	await.Until(t, "it waits for n3", func() bool {
-		return bytes.Contains([]byte(l.waitingFor(p)), []byte("the records of n3: these coordinators were restored"))
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		header, _, err := ReadBackup(bytes.NewReader(l.backup))
+		require.NoError(t, err)
+		require.Equal(t, l.before.Version, header.GetTableVersion())
+		p := l.fresh("c7")
+		_, err = Restore(l.config(p), bytes.NewReader(l.backup))
+		require.NoError(t, err)
+		_, err = Restore(l.config(p), bytes.NewReader(l.backup))
+		require.ErrorContains(t, err, "is not empty")
+		l.keepers[0].start(l.records(0, false)) // the node has restarted
+		l.keepers[1].start(l.records(1, false))
+		p.start()
+		await.Until(t, "it waits for n3", func() bool {
+			return bytes.Contains([]byte(l.waitingFor(p)), []byte("the records of n3: these coordinators were restored"))
+		})
+		_, err = p.client().Register(timeout(t), &kringv1.RegisterRequest{Member: l.nodes[0].member})
+		require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)))
+		_, err = p.client().Locate(timeout(t), &kringv1.LocateRequest{Target: &kringv1.LocateRequest_Partition{Partition: 1}})
+		require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "an old table misleads")
+		stream, err := p.coordinatorsClient().Backup(timeout(t), &kringv1.BackupRequest{})
+		require.NoError(t, err)
+		_, err = stream.Recv()
+		require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "what may be old is not backed up")
+
+		// The coordinator still waits after a restart. Then n3 answers.
+		p.halt()
+		p.start()
+		l.keepers[2].start(l.records(2, true))
+		l.adopted(p, 1)
+		for _, n := range l.nodes {
+			_, err := n.register(t, p)
+			require.NoError(t, err, "the same start again")
+			n.beat(t, &cluster{t: t, processes: []*process{p}})
+		}
+
+		// Restore the same backup again: no epoch is used twice, because the nodes know the last ones.
+		l.last = p.coordinator.mapFeed.table()
+		p.halt()
+		for i, k := range l.keepers {
+			k.stop()
+			k.start(l.records(i, i == 1))
+		}
+		again := l.fresh("c8")
+		_, err = Restore(l.config(again), bytes.NewReader(l.backup))
+		require.NoError(t, err)
+		again.start()
+		l.adopted(again, 2)
 	})
-	_, err = p.client().Register(timeout(t), &kringv1.RegisterRequest{Member: l.nodes[0].member})
-	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)))
-	_, err = p.client().Locate(timeout(t), &kringv1.LocateRequest{Target: &kringv1.LocateRequest_Partition{Partition: 1}})
-	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "an old table misleads")
-	stream, err := p.coordinatorsClient().Backup(timeout(t), &kringv1.BackupRequest{})
-	require.NoError(t, err)
-	_, err = stream.Recv()
-	require.Equal(t, kverr.Unavailable, kverr.CodeOf(kverr.FromGRPC(err)), "what may be old is not backed up")
-
-	// The coordinator still waits after a restart. Then n3 answers.
-	p.halt()
-	p.start()
-	l.keepers[2].start(l.records(2, true))
-	l.adopted(p, 1)
-	for _, n := range l.nodes {
-		_, err := n.register(t, p)
-		require.NoError(t, err, "the same start again")
-		n.beat(t, &cluster{t: t, processes: []*process{p}})
-	}
-
-	// Restore the same backup again: no epoch is used twice, because the nodes know the last ones.
-	l.last = p.coordinator.mapFeed.table()
-	p.halt()
-	for i, k := range l.keepers {
-		k.stop()
-		k.start(l.records(i, i == 1))
-	}
-	again := l.fresh("c8")
-	_, err = Restore(l.config(again), bytes.NewReader(l.backup))
-	require.NoError(t, err)
-	again.start()
-	l.adopted(again, 2)
 }
 
 func agree(*Rebuilt) error { return nil }
@@ -290,153 +290,165 @@ func (l *lossy) waitsFor(p *process, text string) {
 // TestRestoreBesideOldCoordinators: one of the old coordinators still runs, so two groups would decide for the same
 // nodes. The restored one does not ask the nodes before the old one is gone.
 func TestRestoreBesideOldCoordinators(t *testing.T) {
-	l := newLossy(t)
-	for i, k := range l.keepers {
-		k.start(l.records(i, false))
-	}
-	l.processes[0].start()
-	p := l.fresh("c7")
-	p.join = []string{l.processes[0].gossip}
-	_, err := Restore(l.config(p), bytes.NewReader(l.backup))
-	require.NoError(t, err)
-	p.start()
-	l.waitsFor(p, "the end of c1: these coordinators were restored")
-	for _, k := range l.keepers {
-		require.Zero(t, k.told(), "its answer would mean that it listens to them no more")
-	}
-	l.processes[0].halt()
-	l.adopted(p, 1)
-	for _, k := range l.keepers {
-		require.Greater(t, k.told(), l.last.Version)
-		require.Less(t, k.told(), p.coordinator.mapFeed.table().Version)
-	}
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		for i, k := range l.keepers {
+			k.start(l.records(i, false))
+		}
+		l.processes[0].start()
+		p := l.fresh("c7")
+		p.join = []string{l.processes[0].gossip}
+		_, err := Restore(l.config(p), bytes.NewReader(l.backup))
+		require.NoError(t, err)
+		p.start()
+		l.waitsFor(p, "the end of c1: these coordinators were restored")
+		for _, k := range l.keepers {
+			require.Zero(t, k.told(), "its answer would mean that it listens to them no more")
+		}
+		l.processes[0].halt()
+		l.adopted(p, 1)
+		for _, k := range l.keepers {
+			require.Greater(t, k.told(), l.last.Version)
+			require.Less(t, k.told(), p.coordinator.mapFeed.table().Version)
+		}
+	})
 }
 
 // TestRestoreBelowWhatNodesTake: earlier restored coordinators have asked the nodes, with a clock that was ahead.
 // Coordinators that start from a backup now would decide partition maps that no node accepts. They report this and
 // decide nothing. Coordinators that are rebuilt from the nodes continue above those versions.
 func TestRestoreBelowWhatNodesTake(t *testing.T) {
-	l := newLossy(t)
-	var addresses []string
-	for i, k := range l.keepers {
-		k.start(l.records(i, false))
-		addresses = append(addresses, k.address)
-	}
-	const above = 1 << 60
-	l.keepers[1].tell(above)
-	p := l.fresh("c7")
-	_, err := Restore(l.config(p), bytes.NewReader(l.backup))
-	require.NoError(t, err)
-	p.start()
-	l.waitsFor(p, "nodes know of tables up to version 1152921504606846976, above ")
-	require.NotNil(t, p.coordinator.machine.restored())
-	p.halt()
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		var addresses []string
+		for i, k := range l.keepers {
+			k.start(l.records(i, false))
+			addresses = append(addresses, k.address)
+		}
+		const above = 1 << 60
+		l.keepers[1].tell(above)
+		p := l.fresh("c7")
+		_, err := Restore(l.config(p), bytes.NewReader(l.backup))
+		require.NoError(t, err)
+		p.start()
+		l.waitsFor(p, "nodes know of tables up to version 1152921504606846976, above ")
+		require.NotNil(t, p.coordinator.machine.restored())
+		p.halt()
 
-	p = l.fresh("c8")
-	found, err := Rebuild(timeout(t), RebuildConfig{RestoreConfig: l.config(p), Nodes: addresses}, agree)
-	require.NoError(t, err)
-	require.Zero(t, found.TableVersion, "no node holds a table")
-	p.start()
-	l.adopted(p, 1)
-	require.Greater(t, p.coordinator.mapFeed.table().Version, uint64(above))
+		p = l.fresh("c8")
+		found, err := Rebuild(timeout(t), RebuildConfig{RestoreConfig: l.config(p), Nodes: addresses}, agree)
+		require.NoError(t, err)
+		require.Zero(t, found.TableVersion, "no node holds a table")
+		p.start()
+		l.adopted(p, 1)
+		require.Greater(t, p.coordinator.mapFeed.table().Version, uint64(above))
+	})
 }
 
 // TestRestoreOfAnotherClustersBackup restores the backup of one cluster next to the nodes of another. The coordinator
 // reports this and decides nothing.
 func TestRestoreOfAnotherClustersBackup(t *testing.T) {
-	l := newLossy(t)
-	for i, k := range l.keepers {
-		r := l.records(i, false)
-		r.ClusterId, r.Settings.ClusterId = "another", "another"
-		k.start(r)
-	}
-	p := l.fresh("c7")
-	_, err := Restore(l.config(p), bytes.NewReader(l.backup))
-	require.NoError(t, err)
-	p.start()
-	l.waitsFor(p, "they belong to several clusters: ")
-	require.Contains(t, l.waitingFor(p), "n1, n2, n3 of another")
-	require.Contains(t, l.waitingFor(p), "the coordinators of "+l.before.Settings.ClusterID)
-	require.NotNil(t, p.coordinator.machine.restored())
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		for i, k := range l.keepers {
+			r := l.records(i, false)
+			r.ClusterId, r.Settings.ClusterId = "another", "another"
+			k.start(r)
+		}
+		p := l.fresh("c7")
+		_, err := Restore(l.config(p), bytes.NewReader(l.backup))
+		require.NoError(t, err)
+		p.start()
+		l.waitsFor(p, "they belong to several clusters: ")
+		require.Contains(t, l.waitingFor(p), "n1, n2, n3 of another")
+		require.Contains(t, l.waitingFor(p), "the coordinators of "+l.before.Settings.ClusterID)
+		require.NotNil(t, p.coordinator.machine.restored())
+	})
 }
 
 // TestRestoreWithoutANode: an operator accepts a node as missing.
 func TestRestoreWithoutANode(t *testing.T) {
-	l := newLossy(t)
-	p := l.fresh("c7")
-	_, err := Restore(l.config(p), bytes.NewReader(l.backup))
-	require.NoError(t, err)
-	for i := range 2 {
-		l.keepers[i].start(l.records(i, true))
-	}
-	p.start()
-	await.Until(t, "it waits for n3", func() bool { return bytes.Contains([]byte(l.waitingFor(p)), []byte("the records of n3")) })
-	status, err := p.client().GetCluster(timeout(t), &kringv1.GetClusterRequest{})
-	require.NoError(t, err)
-	require.Zero(t, status.GetExpectedCoordinators(), "a restored coordinator runs alone")
-	require.Zero(t, status.GetExpectedNodes())
-	for _, n := range status.GetNodes() {
-		require.Equal(t, n.GetMember().GetNodeId() == "n3", n.GetSuspect(), n.GetMember().GetNodeId())
-	}
-	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3", "n33"}})
-	require.Equal(t, kverr.BadRequest, kverr.CodeOf(kverr.FromGRPC(err)))
-	require.ErrorContains(t, err, "do not wait for n33")
-	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
-	require.NoError(t, err)
-	l.adopted(p, 1)
-	require.Equal(t, ring.MemberDown, p.coordinator.mapFeed.table().Member("n3").State)
-	_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
-	require.Equal(t, kverr.Conflict, kverr.CodeOf(kverr.FromGRPC(err)))
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		p := l.fresh("c7")
+		_, err := Restore(l.config(p), bytes.NewReader(l.backup))
+		require.NoError(t, err)
+		for i := range 2 {
+			l.keepers[i].start(l.records(i, true))
+		}
+		p.start()
+		await.Until(t, "it waits for n3", func() bool { return bytes.Contains([]byte(l.waitingFor(p)), []byte("the records of n3")) })
+		status, err := p.client().GetCluster(timeout(t), &kringv1.GetClusterRequest{})
+		require.NoError(t, err)
+		require.Zero(t, status.GetExpectedCoordinators(), "a restored coordinator runs alone")
+		require.Zero(t, status.GetExpectedNodes())
+		for _, n := range status.GetNodes() {
+			require.Equal(t, n.GetMember().GetNodeId() == "n3", n.GetSuspect(), n.GetMember().GetNodeId())
+		}
+		_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3", "n33"}})
+		require.Equal(t, kverr.BadRequest, kverr.CodeOf(kverr.FromGRPC(err)))
+		require.ErrorContains(t, err, "do not wait for n33")
+		_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
+		require.NoError(t, err)
+		l.adopted(p, 1)
+		require.Equal(t, ring.MemberDown, p.coordinator.mapFeed.table().Member("n3").State)
+		_, err = p.coordinatorsClient().AcceptMissing(timeout(t), &kringv1.AcceptMissingRequest{NodeIds: []string{"n3"}})
+		require.Equal(t, kverr.Conflict, kverr.CodeOf(kverr.FromGRPC(err)))
+	})
 }
 
 // TestRebuildFromTheNodes: all coordinators are lost, there is no backup, and no node has a partition map.
 func TestRebuildFromTheNodes(t *testing.T) {
-	l := newLossy(t)
-	p := l.fresh("c7")
-	config := RebuildConfig{RestoreConfig: l.config(p)}
-	for i, k := range l.keepers {
-		config.Nodes = append(config.Nodes, k.address)
-		if i != 1 {
-			k.start(l.records(i, false))
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		p := l.fresh("c7")
+		config := RebuildConfig{RestoreConfig: l.config(p)}
+		for i, k := range l.keepers {
+			config.Nodes = append(config.Nodes, k.address)
+			if i != 1 {
+				k.start(l.records(i, false))
+			}
 		}
-	}
-	refused := func(*Rebuilt) error { return errors.New("a person says no") }
-	found, err := Rebuild(timeout(t), config, refused)
-	require.ErrorIs(t, err, ErrMissingNodes)
-	require.ErrorContains(t, err, "n2 may know newer configurations of partitions")
-	require.Equal(t, []string{"n1", "n3"}, found.Answered)
-	l.keepers[1].start(l.records(1, false))
-	_, err = Rebuild(timeout(t), config, refused)
-	require.ErrorContains(t, err, "a person says no")
-	require.NoError(t, config.checkEmpty(), "nothing was made")
-	found, err = Rebuild(timeout(t), config, agree)
-	require.NoError(t, err)
-	require.Equal(t, &Rebuilt{Settings: l.last.Settings, Nodes: []string{"n1", "n2", "n3"}, Answered: []string{"n1", "n2", "n3"}, Open: true}, found)
-	_, err = Rebuild(timeout(t), config, agree)
-	require.ErrorContains(t, err, "is not empty")
-	p.start()
-	l.adopted(p, 1)
+		refused := func(*Rebuilt) error { return errors.New("a person says no") }
+		found, err := Rebuild(timeout(t), config, refused)
+		require.ErrorIs(t, err, ErrMissingNodes)
+		require.ErrorContains(t, err, "n2 may know newer configurations of partitions")
+		require.Equal(t, []string{"n1", "n3"}, found.Answered)
+		l.keepers[1].start(l.records(1, false))
+		_, err = Rebuild(timeout(t), config, refused)
+		require.ErrorContains(t, err, "a person says no")
+		require.NoError(t, config.checkEmpty(), "nothing was made")
+		found, err = Rebuild(timeout(t), config, agree)
+		require.NoError(t, err)
+		require.Equal(t, &Rebuilt{Settings: l.last.Settings, Nodes: []string{"n1", "n2", "n3"}, Answered: []string{"n1", "n2", "n3"}, Open: true}, found)
+		_, err = Rebuild(timeout(t), config, agree)
+		require.ErrorContains(t, err, "is not empty")
+		p.start()
+		l.adopted(p, 1)
 
-	// Another coordinator is added and gets the same state.
-	c2 := l.join("c2")
-	_, err = repeat(t, func(ctx context.Context) (*kringv1.AddCoordinatorResponse, error) {
-		return p.coordinatorsClient().AddCoordinator(ctx, &kringv1.AddCoordinatorRequest{Id: "c2"})
+		// Another coordinator is added and gets the same state.
+		c2 := l.join("c2")
+		_, err = repeat(t, func(ctx context.Context) (*kringv1.AddCoordinatorResponse, error) {
+			return p.coordinatorsClient().AddCoordinator(ctx, &kringv1.AddCoordinatorRequest{Id: "c2"})
+		})
+		require.NoError(t, err)
+		l.voters("c2", "c7")
+		await.Until(t, "c2 has the table", func() bool { return c2.coordinator.mapFeed.table().Formed() })
 	})
-	require.NoError(t, err)
-	l.voters("c2", "c7")
-	await.Until(t, "c2 has the table", func() bool { return c2.coordinator.mapFeed.table().Formed() })
 }
 
 // TestRebuildFindsNodesByTables: the partition map of one node leads to the others.
 func TestRebuildFindsNodesByTables(t *testing.T) {
-	l := newLossy(t)
-	p := l.fresh("c7")
-	for i, k := range l.keepers {
-		k.start(l.records(i, i == 2))
-	}
-	found, err := Rebuild(timeout(t), RebuildConfig{RestoreConfig: l.config(p), Nodes: []string{l.keepers[2].address}}, agree)
-	require.NoError(t, err)
-	require.Equal(t, []string{"n1", "n2", "n3"}, found.Answered)
-	p.start()
-	l.adopted(p, 1)
+	virtually(t, func(t *testing.T) {
+		l := newLossy(t)
+		p := l.fresh("c7")
+		for i, k := range l.keepers {
+			k.start(l.records(i, i == 2))
+		}
+		found, err := Rebuild(timeout(t), RebuildConfig{RestoreConfig: l.config(p), Nodes: []string{l.keepers[2].address}}, agree)
+		require.NoError(t, err)
+		require.Equal(t, []string{"n1", "n2", "n3"}, found.Answered)
+		p.start()
+		l.adopted(p, 1)
+	})
 }

@@ -48,37 +48,39 @@ func TestReaddress(t *testing.T) {
 func TestCoordinatorsExchangeTheirAddresses(t *testing.T) {
 	for name, coordinators := range map[string]int{"one": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, coordinators, 1)
-			nodes := c.form(1)
-			c.allVote()
-			for _, p := range c.processes {
-				p.halt()
-			}
-			first := c.processes[0].raft
-			for i, p := range c.processes {
-				if i+1 < coordinators {
-					p.raft = c.processes[i+1].raft
-				} else {
-					p.raft = first
-					if coordinators == 1 {
-						p.raft = reserve(t)
+			virtually(t, func(t *testing.T) {
+				c := newCluster(t, coordinators, 1)
+				nodes := c.form(1)
+				c.allVote()
+				for _, p := range c.processes {
+					p.halt()
+				}
+				first := c.processes[0].raft
+				for i, p := range c.processes {
+					if i+1 < coordinators {
+						p.raft = c.processes[i+1].raft
+					} else {
+						p.raft = first
+						if coordinators == 1 {
+							p.raft = reserve(t)
+						}
 					}
 				}
-			}
-			for _, p := range c.processes {
-				p.start()
-			}
-			leader := c.leader()
-			await.Until(t, "raft knows the new addresses", func() bool {
-				servers, err := leader.coordinator.consensus.Servers()
-				require.NoError(t, err)
-				return !slices.ContainsFunc(c.processes, func(p *process) bool {
-					return !slices.ContainsFunc(servers, func(s raft.Server) bool {
-						return string(s.ID) == p.id && string(s.Address) == p.raft
+				for _, p := range c.processes {
+					p.start()
+				}
+				leader := c.leader()
+				await.Until(t, "raft knows the new addresses", func() bool {
+					servers, err := leader.coordinator.consensus.Servers()
+					require.NoError(t, err)
+					return !slices.ContainsFunc(c.processes, func(p *process) bool {
+						return !slices.ContainsFunc(servers, func(s raft.Server) bool {
+							return string(s.ID) == p.id && string(s.Address) == p.raft
+						})
 					})
 				})
+				require.NotNil(t, leader.coordinator.mapFeed.table().Member("n1"), nodes[0].member)
 			})
-			require.NotNil(t, leader.coordinator.mapFeed.table().Member("n1"), nodes[0].member)
 		})
 	}
 }

@@ -243,140 +243,148 @@ func (c *cluster) voters(ids ...string) {
 // TestCoordinatorsAreAdded extends one coordinator to three without a stop. New ones vote only once they hold all
 // decisions.
 func TestCoordinatorsAreAdded(t *testing.T) {
-	c := newCluster(t, 1, 2)
-	c.form(2)
-	c2 := c.join("c2")
-	_, err := c.add(c.processes[0], "c9")
-	require.Equal(t, kverr.NotFound, kverr.CodeOf(err))
-	await.Until(t, "c2 is seen", func() bool {
-		resp, err := c.processes[0].coordinatorsClient().ListCoordinators(timeout(t), &kringv1.ListCoordinatorsRequest{})
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 1, 2)
+		c.form(2)
+		c2 := c.join("c2")
+		_, err := c.add(c.processes[0], "c9")
+		require.Equal(t, kverr.NotFound, kverr.CodeOf(err))
+		await.Until(t, "c2 is seen", func() bool {
+			resp, err := c.processes[0].coordinatorsClient().ListCoordinators(timeout(t), &kringv1.ListCoordinatorsRequest{})
+			require.NoError(t, err)
+			all := resp.GetCoordinators()
+			return len(all) == 2 && all[1].GetId() == "c2" && !all[1].GetMember() && all[1].GetAlive()
+		})
+		require.NoError(t, c2.talk.SetDisk(gossip.DiskUsed))
+		await.Until(t, "c1 believes that the directory of c2 was used", func() bool {
+			return c.processes[0].coordinator.coordinatorsNow()["c2"].Disk == gossip.DiskUsed
+		})
+		_, err = c.processes[0].coordinatorsClient().AddCoordinator(timeout(t), &kringv1.AddCoordinatorRequest{Id: "c2"})
+		statetest.Refused(t, kverr.Unavailable, kverr.FromGRPC(err)) // c2 itself knows better
+		require.NoError(t, c2.talk.SetDisk(gossip.DiskFresh))
+		resp, err := c.add(c.processes[0], "c2")
 		require.NoError(t, err)
-		all := resp.GetCoordinators()
-		return len(all) == 2 && all[1].GetId() == "c2" && !all[1].GetMember() && all[1].GetAlive()
-	})
-	require.NoError(t, c2.talk.SetDisk(gossip.DiskUsed))
-	await.Until(t, "c1 believes that the directory of c2 was used", func() bool {
-		return c.processes[0].coordinator.coordinatorsNow()["c2"].Disk == gossip.DiskUsed
-	})
-	_, err = c.processes[0].coordinatorsClient().AddCoordinator(timeout(t), &kringv1.AddCoordinatorRequest{Id: "c2"})
-	statetest.Refused(t, kverr.Unavailable, kverr.FromGRPC(err)) // c2 itself knows better
-	require.NoError(t, c2.talk.SetDisk(gossip.DiskFresh))
-	resp, err := c.add(c.processes[0], "c2")
-	require.NoError(t, err)
-	require.Equal(t, []string{"2 coordinators survive the loss of 0, as 1 would: use an odd number"}, resp.GetWarnings())
-	_, err = c.add(c.processes[0], "c2")
-	require.NoError(t, err, "to ask again does no harm")
-	c.voters("c1", "c2")
-	require.True(t, c2.coordinator.consensus.HasVote())
-	c3 := c.join("c3")
-	resp, err = c.add(c2, "c3") // any coordinator accepts the request
-	require.NoError(t, err)
-	require.Empty(t, resp.GetWarnings())
-	c.voters("c1", "c2", "c3")
-	c.formed()
-	c.allVote()
+		require.Equal(t, []string{"2 coordinators survive the loss of 0, as 1 would: use an odd number"}, resp.GetWarnings())
+		_, err = c.add(c.processes[0], "c2")
+		require.NoError(t, err, "to ask again does no harm")
+		c.voters("c1", "c2")
+		require.True(t, c2.coordinator.consensus.HasVote())
+		c3 := c.join("c3")
+		resp, err = c.add(c2, "c3") // any coordinator accepts the request
+		require.NoError(t, err)
+		require.Empty(t, resp.GetWarnings())
+		c.voters("c1", "c2", "c3")
+		c.formed()
+		c.allVote()
 
-	// The new coordinators count: without the first one, the others continue. An added one finds its state in its
-	// directory.
-	c.processes[0].halt()
-	_, err = newNode(3).register(t, c3)
-	require.NoError(t, err)
-	c2.halt()
-	c.processes[0].start()
-	c2.start()
-	c.allReady()
-	require.NotNil(t, c.leader().coordinator.mapFeed.table().Member("n3"))
+		// The new coordinators count: without the first one, the others continue. An added one finds its state in its
+		// directory.
+		c.processes[0].halt()
+		_, err = newNode(3).register(t, c3)
+		require.NoError(t, err)
+		c2.halt()
+		c.processes[0].start()
+		c2.start()
+		c.allReady()
+		require.NotNil(t, c.leader().coordinator.mapFeed.table().Member("n3"))
+	})
 }
 
 // TestCoordinatorsAreRemoved removes coordinators, including the leader. A removed one stops, and its directory is
 // refused from then on.
 func TestCoordinatorsAreRemoved(t *testing.T) {
-	c := newCluster(t, 3, 2)
-	c.form(2)
-	c.allVote()
-	leader := c.leader()
-	resp, err := c.remove(c.followers()[0], leader.id)
-	require.NoError(t, err)
-	require.Len(t, resp.GetWarnings(), 1)
-	require.ErrorContains(t, leader.ended(), "was removed from the cluster's coordinators")
-	require.FileExists(t, leader.dir+"/REMOVED")
-	_, err = consensus.OpenDisk(leader.dir, leader.id, testLogger(leader.id), nil)
-	require.ErrorContains(t, err, "was removed from the cluster's coordinators")
-	_, err = c.remove(c.leader(), leader.id)
-	require.NoError(t, err, "to ask again does no harm")
-	_, err = c.add(c.leader(), leader.id)
-	require.ErrorContains(t, err, "ids are not used again")
-	_, err = newNode(3).register(t, c.leader())
-	require.NoError(t, err)
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 3, 2)
+		c.form(2)
+		c.allVote()
+		leader := c.leader()
+		resp, err := c.remove(c.followers()[0], leader.id)
+		require.NoError(t, err)
+		require.Len(t, resp.GetWarnings(), 1)
+		require.ErrorContains(t, leader.ended(), "was removed from the cluster's coordinators")
+		require.FileExists(t, leader.dir+"/REMOVED")
+		_, err = consensus.OpenDisk(leader.dir, leader.id, testLogger(leader.id), nil)
+		require.ErrorContains(t, err, "was removed from the cluster's coordinators")
+		_, err = c.remove(c.leader(), leader.id)
+		require.NoError(t, err, "to ask again does no harm")
+		_, err = c.add(c.leader(), leader.id)
+		require.ErrorContains(t, err, "ids are not used again")
+		_, err = newNode(3).register(t, c.leader())
+		require.NoError(t, err)
 
-	// Of two coordinators, neither can decide alone, so both must run when one is removed.
-	left := c.followers()[0]
-	last := c.leader()
-	left.halt()
-	await.Until(t, "no leader", func() bool { return last.coordinator.consensus.Leader() == "" })
-	left.start()
-	c.allReady()
-	_, err = c.remove(last, left.id)
-	require.NoError(t, err)
-	require.ErrorContains(t, left.ended(), "was removed")
-	c.voters(last.id)
-	_, err = c.remove(last, last.id)
-	require.ErrorContains(t, err, "the last coordinator")
+		// Of two coordinators, neither can decide alone, so both must run when one is removed.
+		left := c.followers()[0]
+		last := c.leader()
+		left.halt()
+		await.Until(t, "no leader", func() bool { return last.coordinator.consensus.Leader() == "" })
+		left.start()
+		c.allReady()
+		_, err = c.remove(last, left.id)
+		require.NoError(t, err)
+		require.ErrorContains(t, left.ended(), "was removed")
+		c.voters(last.id)
+		_, err = c.remove(last, last.id)
+		require.ErrorContains(t, err, "the last coordinator")
+	})
 }
 
 // TestRemovedWhileAway removes a coordinator while it is stopped. After its restart it learns this from the others, and
 // does not disturb them.
 func TestRemovedWhileAway(t *testing.T) {
-	c := newCluster(t, 3, 2)
-	c.form(2)
-	c.allVote()
-	away := c.followers()[0]
-	away.halt()
-	await.Until(t, "its death is known", func() bool {
-		return !c.leader().coordinator.coordinatorsNow()[away.id].Alive
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 3, 2)
+		c.form(2)
+		c.allVote()
+		away := c.followers()[0]
+		away.halt()
+		await.Until(t, "its death is known", func() bool {
+			return !c.leader().coordinator.coordinatorsNow()[away.id].Alive
+		})
+		other := c.followers()[0]
+		_, err := c.remove(c.leader(), other.id)
+		require.ErrorContains(t, err, "of which 1 are alive and 2 must be")
+		_, err = c.remove(c.leader(), away.id)
+		require.NoError(t, err)
+		await.Until(t, "it is out", func() bool {
+			servers, err := c.leader().coordinator.consensus.Servers()
+			return err == nil && len(servers) == 2
+		})
+		away.start()
+		require.ErrorContains(t, away.ended(), "was removed from the cluster's coordinators")
+		c.allReady()
 	})
-	other := c.followers()[0]
-	_, err := c.remove(c.leader(), other.id)
-	require.ErrorContains(t, err, "of which 1 are alive and 2 must be")
-	_, err = c.remove(c.leader(), away.id)
-	require.NoError(t, err)
-	await.Until(t, "it is out", func() bool {
-		servers, err := c.leader().coordinator.consensus.Servers()
-		return err == nil && len(servers) == 2
-	})
-	away.start()
-	require.ErrorContains(t, away.ended(), "was removed from the cluster's coordinators")
-	c.allReady()
 }
 
 // TestCoordinatorIsReplaced replaces a dead coordinator. The new one is added first, and only then is the old one
 // removed.
 func TestCoordinatorIsReplaced(t *testing.T) {
-	c := newCluster(t, 3, 2)
-	c.form(2)
-	c.allVote()
-	old := c.followers()[0]
-	old.halt()
-	c.join("c4")
-	replace := func(oldID, newID string) error {
-		_, err := repeat(t, func(ctx context.Context) (*kringv1.ReplaceCoordinatorResponse, error) {
-			return c.leader().coordinatorsClient().ReplaceCoordinator(ctx, &kringv1.ReplaceCoordinatorRequest{OldId: oldID, NewId: newID})
-		})
-		return err
-	}
-	require.Equal(t, kverr.NotFound, kverr.CodeOf(replace("c9", "c4")))
-	await.Until(t, "c4 is seen", func() bool { return replace(old.id, "c4") == nil })
-	want := []string{"c4"}
-	for _, id := range []string{"c3", "c2", "c1"} {
-		if id != old.id {
-			want = append([]string{id}, want...)
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 3, 2)
+		c.form(2)
+		c.allVote()
+		old := c.followers()[0]
+		old.halt()
+		c.join("c4")
+		replace := func(oldID, newID string) error {
+			_, err := repeat(t, func(ctx context.Context) (*kringv1.ReplaceCoordinatorResponse, error) {
+				return c.leader().coordinatorsClient().ReplaceCoordinator(ctx, &kringv1.ReplaceCoordinatorRequest{OldId: oldID, NewId: newID})
+			})
+			return err
 		}
-	}
-	c.voters(want...)
-	require.NoError(t, replace(old.id, "c4"), "to ask again does no harm")
-	events, err := c.leader().coordinatorsClient().ListCoordinators(timeout(t), &kringv1.ListCoordinatorsRequest{})
-	require.NoError(t, err)
-	for _, s := range events.GetCoordinators() {
-		require.True(t, !s.GetMember() || s.GetAppliedIndex() > 0, s.GetId())
-	}
+		require.Equal(t, kverr.NotFound, kverr.CodeOf(replace("c9", "c4")))
+		await.Until(t, "c4 is seen", func() bool { return replace(old.id, "c4") == nil })
+		want := []string{"c4"}
+		for _, id := range []string{"c3", "c2", "c1"} {
+			if id != old.id {
+				want = append([]string{id}, want...)
+			}
+		}
+		c.voters(want...)
+		require.NoError(t, replace(old.id, "c4"), "to ask again does no harm")
+		events, err := c.leader().coordinatorsClient().ListCoordinators(timeout(t), &kringv1.ListCoordinatorsRequest{})
+		require.NoError(t, err)
+		for _, s := range events.GetCoordinators() {
+			require.True(t, !s.GetMember() || s.GetAppliedIndex() > 0, s.GetId())
+		}
+	})
 }

@@ -46,33 +46,35 @@ func TestMostAreNew(t *testing.T) {
 // TestWipedCoordinatorDoesNotVote: a coordinator with a wiped disk must not vote for one that missed decisions, because
 // those decisions would be lost.
 func TestWipedCoordinatorDoesNotVote(t *testing.T) {
-	c := newCluster(t, 3, 2)
-	c.form(2)
-	c.allVote()
-	leader, others := c.leader(), c.followers()
-	stale, wiped := others[0], others[1]
-	stale.halt()
-	resp, err := newNode(3).register(t, leader)
-	require.NoError(t, err)
-	await.Until(t, "the other follower knows", func() bool {
-		return wiped.coordinator.mapFeed.table().Version >= resp.GetTableVersion()
-	})
-	wiped.halt()
-	leader.halt()
-	require.NoError(t, os.RemoveAll(wiped.dir))
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 3, 2)
+		c.form(2)
+		c.allVote()
+		leader, others := c.leader(), c.followers()
+		stale, wiped := others[0], others[1]
+		stale.halt()
+		resp, err := newNode(3).register(t, leader)
+		require.NoError(t, err)
+		await.Until(t, "the other follower knows", func() bool {
+			return wiped.coordinator.mapFeed.table().Version >= resp.GetTableVersion()
+		})
+		wiped.halt()
+		leader.halt()
+		require.NoError(t, os.RemoveAll(wiped.dir))
 
-	wiped.start()
-	stale.start()
-	await.Until(t, "the vote is refused", func() bool {
-		return wiped.coordinator.started.Load() && wiped.coordinator.consensus.RefusedVotes() >= 3
-	})
-	require.Empty(t, stale.coordinator.consensus.Leader())
-	require.Zero(t, wiped.coordinator.consensus.LastIndex())
+		wiped.start()
+		stale.start()
+		await.Until(t, "the vote is refused", func() bool {
+			return wiped.coordinator.started.Load() && wiped.coordinator.consensus.RefusedVotes() >= 3
+		})
+		require.Empty(t, stale.coordinator.consensus.Leader())
+		require.Zero(t, wiped.coordinator.consensus.LastIndex())
 
-	leader.start()
-	c.allReady()
-	require.NotNil(t, c.leader().coordinator.mapFeed.table().Member("n3"), "nothing decided is lost")
-	await.Until(t, "it has caught up and votes again", func() bool { return wiped.coordinator.consensus.HasVote() })
-	require.NoFileExists(t, filepath.Join(wiped.dir, "NEW"))
-	require.NotNil(t, wiped.coordinator.mapFeed.table().Member("n3"))
+		leader.start()
+		c.allReady()
+		require.NotNil(t, c.leader().coordinator.mapFeed.table().Member("n3"), "nothing decided is lost")
+		await.Until(t, "it has caught up and votes again", func() bool { return wiped.coordinator.consensus.HasVote() })
+		require.NoFileExists(t, filepath.Join(wiped.dir, "NEW"))
+		require.NotNil(t, wiped.coordinator.mapFeed.table().Member("n3"))
+	})
 }

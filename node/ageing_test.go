@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
@@ -92,7 +93,7 @@ type ageing struct {
 // TestVirtualAgeing compares a cluster after one age of writes with the same cluster after ten. Costs must follow the live data.
 // It uses no internals of the store, so that it can run against an earlier release.
 func TestVirtualAgeing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		a := &ageing{virtual: unstartedVirtual(t), t: t}
 		a.disk = func(m *member) (store.Store, error) {
 			if a.disks[m.id] == nil {

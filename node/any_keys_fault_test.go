@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
@@ -115,7 +116,7 @@ type trapped struct {
 }
 
 func withTraps(t *testing.T, settings ring.Settings, f func(t *testing.T, c *trapped)) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		c := &trapped{virtual: unstartedVirtual(t), t: t, a: keyIn(homePartition, "a"), b: keyIn(otherPartition, "b")}
 		open := c.disk
 		c.disk = func(m *member) (store.Store, error) {

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -109,7 +110,7 @@ func TestVirtualCallersTakeTurns(t *testing.T) {
 	for name, load := range sharedKeyLoads {
 		for _, syncTime := range []time.Duration{10 * time.Millisecond, 150 * time.Millisecond} {
 			t.Run(fmt.Sprint(name, ", ", syncTime), func(t *testing.T) {
-				bubble(t, func(t *testing.T) {
+				bubble.Run(t, func(t *testing.T) {
 					v := newSlowSyncs(t, syncTime)
 					cl := v.client()
 					alone := timePerCommit(t, cl, load, 1, 6)
@@ -134,7 +135,7 @@ func TestVirtualCallersTakeTurns(t *testing.T) {
 }
 
 func TestVirtualSlowUpdateGetsItsTurn(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newSlowSyncs(t, 10*time.Millisecond)
 		cl := v.client()
 		slowest := inBackgroundUntilStopped(func() time.Duration {

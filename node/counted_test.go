@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -102,7 +103,7 @@ func readOldChanges(ctx context.Context, v *virtual, conn *grpc.ClientConn, key 
 // Each call of REST, Redis's port, the Go client and the command line reaches a node through these calls. Each one must count exactly
 // once, for the balance and for the pacing of moves, and "kring busy" must still see it after a survey.
 func TestVirtualEveryCallIsCountedOrExempt(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := unstartedVirtual(t)
 		v.startAll(1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
 		v.healthy()

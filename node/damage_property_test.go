@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/testkit/seeded"
 )
 
@@ -30,7 +31,7 @@ var fileKinds = []string{
 func TestAnyDamage(t *testing.T) {
 	for seed := range seeded.Each(t, 0, uint64(len(fileKinds))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) { anyDamage(t, seed) })
+			bubble.Run(t, func(t *testing.T) { anyDamage(t, seed) })
 		})
 	}
 }

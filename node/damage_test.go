@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -36,7 +37,7 @@ func (f *fragile) fillPartition(count, valueBytes int) (keys []string) {
 func TestCopiesCompleteEachOther(t *testing.T) {
 	for suffix, valueBytes := range map[string]int{".val": fragileLarge, ".sst": 1000} {
 		t.Run(suffix, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
 				f := newFragile(t, 1, 3, threeCopies)
 				keys := f.fillPartition(60, valueBytes)
 				before := f.coordinator.current().Version
@@ -59,7 +60,7 @@ func TestCopiesCompleteEachOther(t *testing.T) {
 
 // TestDamagedStrayCopy: such a copy cannot catch up, so its damage ends with its deletion. A check must wait for that.
 func TestDamagedStrayCopy(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		f := newFragile(t, 1, 3, ring.Settings{Replicas: 2, MinInSync: 2})
 		change := func(to func(*ring.Partition)) {
 			for id := range ring.PartitionID(fragilePartitions) {
@@ -92,7 +93,7 @@ func TestDamagedStrayCopy(t *testing.T) {
 
 // A copy that moves away during a check gets no more entries, so no replica can be compared with it. That is no finding.
 func TestCheckSkipsACopyThatMovesAway(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		f := newFragile(t, 1, 3, threeCopies)
 		f.lead(f.members[0])
 		keys, out := f.fillPartition(10, 100), f.members[2]
@@ -108,7 +109,7 @@ func TestCheckSkipsACopyThatMovesAway(t *testing.T) {
 
 // TestAReadRepairsTheLog: a new value is in the log, which the next start reads.
 func TestAReadRepairsTheLog(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		f := newFragile(t, 1, 3, threeCopies)
 		m := f.members[0]
 		f.lead(m)
@@ -134,7 +135,7 @@ func (f *fragile) concerns(m *member, kind concern.Kind) (found []*kringv1.Conce
 
 // TestLostValue damages two values on all replicas. Only their keys may fail, also after a move.
 func TestLostValue(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		f := newFragile(t, 1, 3, threeCopies)
 		lost := f.fillPartition(20, fragileLarge)[3:5]
 		for _, m := range f.members {
@@ -173,7 +174,7 @@ func TestLostValue(t *testing.T) {
 
 // TestTheOnlyIntactValueIsOnANodeThatIsDown: the key is unavailable, not lost.
 func TestTheOnlyIntactValueIsOnANodeThatIsDown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		f := newFragile(t, 1, 2, ring.Settings{Replicas: 2, MinInSync: 2})
 		key, m := f.fillPartition(20, fragileLarge)[3], f.members[0]
 		f.flipValue(m, key, ".val")

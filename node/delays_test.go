@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -30,7 +31,7 @@ func TestShortestRoundTripLastsWhileThePeerKeepsItsZone(t *testing.T) {
 }
 
 func TestVirtualSlowLinkKeepsItsShortestRoundTrip(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 3, ring.Settings{Partitions: 4, Replicas: 3, MinInSync: 2})
 		v.healthy()
 		reports := func(test func(p *kringv1.Delays_Peer) bool) func() bool {

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -50,7 +51,7 @@ func TestExpiryKeepsUp(t *testing.T) {
 // TestVirtualExpiryAfterARestart: a restarted node must search all its partitions for expired keys. That must not delay
 // the expiry of a key by seconds.
 func TestVirtualExpiryAfterARestart(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 1, ring.Settings{Partitions: 1024, Replicas: 1, MinInSync: 1})
 		v.healthy()
 		cl := v.client()
@@ -68,7 +69,7 @@ func TestVirtualExpiryAfterARestart(t *testing.T) {
 
 // TestVirtualExpiryBehindRenewals: the stale records of other keys come just before the key in the index, and among many partitions.
 func TestVirtualExpiryBehindRenewals(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 1, ring.Settings{Partitions: 4096, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
 		v.healthy()
 		cl := v.client()

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/internal/feed"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -50,7 +51,7 @@ func (v *virtual) setState(id ring.NodeID, state ring.MemberState) {
 }
 
 func TestVirtualWatchWithAnUnreachablePrimary(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 2, watchable(4, 1))
 		cl := v.client()
 		w := startWatch(t, cl, client.Range{}, client.WatchOptions{}).expect("synced")
@@ -69,7 +70,7 @@ func TestVirtualWatchWithAnUnreachablePrimary(t *testing.T) {
 
 // TestVirtualWatchAtAPrimaryWithoutLease: the feed stays open, but its node cannot know whether it is still the primary.
 func TestVirtualWatchAtAPrimaryWithoutLease(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 2, watchable(1, 2))
 		cl := v.client()
 		v.healthy()
@@ -85,7 +86,7 @@ func TestVirtualWatchAtAPrimaryWithoutLease(t *testing.T) {
 }
 
 func TestVirtualWatchBeginsWhileAPartitionIsOffline(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 2, watchable(4, 1))
 		cl := v.client()
 		here, away := keyAt(cl, "n1"), keyAt(cl, "n2")
@@ -121,7 +122,7 @@ func TestVirtualWatchBeginsWhileAPartitionIsOffline(t *testing.T) {
 // TestVirtualStateResumes reads the present state slowly, in many short streams, while keys change. The reader must end
 // with the cluster's state, and no stream may begin again.
 func TestVirtualStateResumes(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(8, 8))
 		v := newVirtual(t, 2, watchable(4, 1))
 		cl, stored, view := v.client(), map[string]uint64{}, map[string]uint64{}

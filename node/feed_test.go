@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -195,7 +196,7 @@ func TestSlowWatch(t *testing.T) {
 }
 
 // TestWatchStateUnderWrites changes keys while the present state is half sent.
-func TestWatchStateUnderWrites(t *testing.T) { bubble(t, watchStateUnderWrites) }
+func TestWatchStateUnderWrites(t *testing.T) { bubble.Run(t, watchStateUnderWrites) }
 
 func watchStateUnderWrites(t *testing.T) {
 	cl := newVirtual(t, 1, watchable(1, 1)).client()
@@ -217,7 +218,7 @@ func watchStateUnderWrites(t *testing.T) {
 // TestVirtualWatches counts keys up through power cuts and cut links. A new watch begins before each fault. Every watch
 // must see every number.
 func TestVirtualWatches(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(4, 4))
 		v := newVirtual(t, 3, watchable(4, 3))
 		cl := v.client()
@@ -274,7 +275,7 @@ func TestVirtualWatches(t *testing.T) {
 
 // TestVirtualWriteAfterExpiry replaces keys at moments around the search that would find them expired.
 func TestVirtualWriteAfterExpiry(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 1, watchable(1, 1))
 		cl := v.client()
 		w := startWatch(t, cl, client.Range{}, client.WatchOptions{}).expect("synced")

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/proto/kverr"
@@ -130,7 +131,7 @@ func TestVirtualGuardedTransactionIsLarger(t *testing.T) {
 }
 
 func TestVirtualFrozenState(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 1, ring.Settings{Partitions: 4, Replicas: 1, MinInSync: 1, Level: ring.FrozenLevel})
 		cl := v.client()
 		read := func(keys ...string) (values []string, _ error) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -26,7 +27,7 @@ func (v *virtual) stopAtOnce(members []*member) time.Duration {
 // TestAllStopAtOnce: if all nodes stop, they do not wait for handovers, and they lose no data. If one node stays, the
 // others wait.
 func TestAllStopAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2})
 		v.healthy()
 		cl := v.client()
@@ -86,12 +87,12 @@ func TestStopWaitsWhileHandoversAdvance(t *testing.T) {
 		m.allowed = nil
 		return took, dutiesOf(m.table, v.members[0].id)
 	}
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		took, duties := stop(t, 800*time.Millisecond)
 		require.Greater(t, took, leaveTimeout)
 		require.Zero(t, duties)
 	})
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		took, duties := stop(t, 2*time.Second)
 		require.InDelta(t, leaveLimit, took, float64(time.Second))
 		require.Positive(t, duties)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/ring"
 )
@@ -52,7 +53,7 @@ func (v *virtual) idleCost(t *testing.T) (links int, frames float64) {
 // and one timer.
 func TestVirtualIdleCost(t *testing.T) {
 	for _, nodes := range []int{6, *idleNodes} {
-		bubble(t, func(t *testing.T) {
+		bubble.Run(t, func(t *testing.T) {
 			settings := inGroups
 			for settings.Partitions < uint32(nodes) {
 				settings.Partitions *= 2
@@ -77,7 +78,7 @@ func TestVirtualIdleCost(t *testing.T) {
 
 // TestVirtualLinksWaitForTheLevel: older releases open no link on demand.
 func TestVirtualLinksWaitForTheLevel(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 6, inGroups)
 		for _, c := range []struct{ level, links uint32 }{{demandLevel - 1, 5}, {demandLevel, 2}} {
 			v.setLevel(c.level)

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -96,7 +97,7 @@ func (s slowMove) run(t *testing.T) (r slowMoveResult) {
 }
 
 func TestVirtualSlowMoveKeepsToItsLimit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		r := slowMove{disk: 16 << 20}.run(t)
 		require.Greater(t, r.took, 30*time.Second)
 		require.False(t, r.hurried)
@@ -106,7 +107,7 @@ func TestVirtualSlowMoveKeepsToItsLimit(t *testing.T) {
 
 // Clients write four times as fast as the limit allows. The joiner catches up in about the time of its snapshot.
 func TestVirtualSlowMoveOfAHotPartitionEnds(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		r := slowMove{disk: 1 << 30, writes: 8}.run(t)
 		require.False(t, r.hurried)
 		require.Less(t, r.took, 85*time.Second)
@@ -115,7 +116,7 @@ func TestVirtualSlowMoveOfAHotPartitionEnds(t *testing.T) {
 }
 
 func TestVirtualSlowMoveHurriesBeforeTheDiskIsLow(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		r := slowMove{disk: 14 << 20, writes: 16}.run(t)
 		require.True(t, r.hurried)
 		require.Greater(t, r.leastFree, uint64(2*slowMoveReserve))

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/ring"
 )
@@ -17,7 +18,7 @@ import (
 // while the node cannot know whether it does. After that, the node deletes the copy. When it joins the partition again,
 // it gets a full copy.
 func TestVirtualStrayCopy(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 4, ring.Settings{Partitions: 2, Replicas: 3, MinInSync: 2})
 		cl := v.client()
 		v.healthy()

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -71,7 +72,7 @@ func (z *zoned) awaitNear(key, value string) {
 }
 
 func TestVirtualNearReads(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		z := newZoned(t, unstartedVirtual(t))
 		require.Positive(t, z.reader.Stats().ZoneReads.NoLease)
 		large := string(make([]byte, 256<<10)) // it is kept in a value file
@@ -98,7 +99,7 @@ func TestVirtualNearReads(t *testing.T) {
 }
 
 func TestVirtualNearReadsStayWithTheirCopy(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		z := newZoned(t, unstartedVirtual(t))
 		beside := z.openClientIn(string(z.primary.id))
 		defer func() { require.NoError(t, beside.Close()) }()
@@ -118,7 +119,7 @@ func TestVirtualNearReadsStayWithTheirCopy(t *testing.T) {
 }
 
 func TestVirtualSilentNearCopyDelaysFewReads(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		z := newZoned(t, unstartedVirtual(t))
 		z.fabric.setCut(clientHost, string(z.follower.id), true)
 		delayed := 0
@@ -153,7 +154,7 @@ func (s damagedStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, er
 }
 
 func TestVirtualPrimaryAnswersForADamagedNearCopy(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v, damaged := unstartedVirtual(t), new(atomic.Value)
 		open := v.disk
 		v.disk = func(m *member) (store.Store, error) {
@@ -190,7 +191,7 @@ func (s stretchedLeases) RecvMsg(m any) error {
 func TestVirtualRemovedFollowerReturnsNoOldValue(t *testing.T) {
 	for stretch, want := range map[int64]string{1: "new", 2: "old"} {
 		t.Run(fmt.Sprint("leases times ", stretch), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
 				z := newZoned(t, unstartedVirtual(t), grpc.ChainStreamInterceptor(
 					func(server any, stream grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 						return handle(server, stretchedLeases{stream, stretch})
@@ -231,7 +232,7 @@ func TestNearLeasesSurviveTheWire(t *testing.T) {
 // TestVirtualNearLeasesAddLittleToAGap kills a node at several phases of the leases, with near reads and after they have ended.
 func TestVirtualNearLeasesAddLittleToAGap(t *testing.T) {
 	gap := func(t *testing.T, ofPrimary, near bool, phase time.Duration) (took time.Duration) {
-		bubble(t, func(t *testing.T) {
+		bubble.Run(t, func(t *testing.T) {
 			z := newZoned(t, unstartedVirtual(t))
 			ctx, cancel := context.WithCancel(t.Context())
 			var detecting sync.WaitGroup

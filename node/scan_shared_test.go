@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -87,7 +88,7 @@ func (l *lister) check(ctx context.Context, t *testing.T) bool {
 
 // TestVirtualListingsMatchAModel compares the listings of several callers with sorted maps, while nodes fail and return.
 func TestVirtualListingsMatchAModel(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 3, indexed)
 		cl := v.client()
 		var callers sync.WaitGroup
@@ -122,7 +123,7 @@ func TestVirtualListingsMatchAModel(t *testing.T) {
 
 func TestVirtualListingsShareRequests(t *testing.T) {
 	for name, older := range map[string]bool{"this release": false, "an older release": true} {
-		t.Run(name, func(t *testing.T) { bubble(t, func(t *testing.T) { listTogether(t, older) }) })
+		t.Run(name, func(t *testing.T) { bubble.Run(t, func(t *testing.T) { listTogether(t, older) }) })
 	}
 }
 

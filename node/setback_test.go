@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -16,7 +17,7 @@ import (
 // copy of its data directory from the same run. Writes that were acknowledged after the copy are on the disks of the
 // others, and must not be lost.
 func TestADirectoryFromTheSameRun(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		const keys = 40
 		v := newVirtual(t, 3, ring.Settings{Partitions: 4, Replicas: 3, MinInSync: 2})
 		cl, rng := v.client(), rand.New(rand.NewPCG(1, 1))

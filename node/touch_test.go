@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -134,7 +135,7 @@ func TestTouchWaitsForTheLevel(t *testing.T) {
 // TestVirtualTouches touches a key while its primary loses power. The touch must be applied exactly once, keep the value,
 // and reach a watch as one put. In the end, the next primary must expire the key at the touched time.
 func TestVirtualTouches(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(5, 5))
 		v := newVirtual(t, 3, watchable(1, 3))
 		cl, key := v.client(), []byte("session")

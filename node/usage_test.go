@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/usage"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -21,7 +22,7 @@ import (
 
 // TestUsageAsksOtherReplicas lets nodes hang, or answer as an older release does.
 func TestUsageAsksOtherReplicas(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		var faults sync.Map // by node: "old" or "hangs"
 		c := unstartedVirtual(t)
 		c.configure = withUsageFaults(&faults)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -54,7 +55,7 @@ func gaps(t *testing.T, v *virtual, happens func()) (longest time.Duration) {
 // time, so only the protocol and its settings count.
 func TestVirtualGaps(t *testing.T) {
 	settings := ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2}
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 5, settings)
 		v.healthy()
 		gap := gaps(t, v, func() { v.stop(v.members[0]) })

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -39,7 +40,7 @@ func (v *virtual) sideline(id ring.NodeID, sidelined bool) {
 // TestVirtualIllness sidelines a node that stands still most of the time, and then cuts the power of another one.
 func TestVirtualIllness(t *testing.T) {
 	h := new(history)
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 3, ring.Settings{Partitions: 4, Replicas: 3, MinInSync: 2})
 		cl, ill, other := v.client(), v.members[2].id, v.members[0]
 		write := func() time.Duration {

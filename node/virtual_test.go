@@ -4,12 +4,10 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -17,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
@@ -101,7 +100,7 @@ func (v *virtual) powerCut(m *member, rng *rand.Rand) {
 }
 
 func TestPowerCutLosesHeldData(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 1, ring.Settings{Partitions: 1, Replicas: 1, MinInSync: 1})
 		m := v.members[0]
 		l := v.fabric.listen(t, string(m.id))
@@ -210,19 +209,6 @@ func (h *history) work(ctx context.Context, cl *client.Client, id int, rng *rand
 	}
 }
 
-// bubble runs f on virtual time. It empties all pools before and after, because channels and timers must stay in the
-// bubble in which they were made.
-func bubble(t *testing.T, f func(t *testing.T)) {
-	emptyPools := func() {
-		for range 2 { // the first collection finds unused objects, and the second frees them
-			runtime.GC()
-		}
-	}
-	emptyPools()
-	defer emptyPools()
-	synctest.Test(t, f)
-}
-
 // TestVirtualFaults cuts the power of nodes, and cuts links in one or both directions, under load and on virtual time.
 // What clients see must be linearizable. In the end, all copies must be in sync and equal.
 func TestVirtualFaults(t *testing.T) {
@@ -233,7 +219,7 @@ func TestVirtualFaults(t *testing.T) {
 	for _, seed := range seeds {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			h := new(history)
-			bubble(t, func(t *testing.T) { faults(t, seed, h) })
+			bubble.Run(t, func(t *testing.T) { faults(t, seed, h) })
 			result, _ := porcupine.CheckOperationsVerbose(registers, h.ops, time.Minute)
 			require.Equal(t, porcupine.Ok, result, "%d operations", len(h.ops))
 		})

@@ -9,12 +9,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/proto/guard"
 	"github.com/kringdb/kring/ring/client"
 )
 
 func TestVirtualHeartbeatsCountOnlyRequestsOfGoClients(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 3, one)
 		v.healthy()
 		gateway, err := client.Open(t.Context(), client.Config{

@@ -4,7 +4,6 @@ package sim
 
 import (
 	"context"
-	"net"
 	"net/netip"
 	"runtime/pprof"
 	"sync"
@@ -14,6 +13,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/kringdb/kring/internal/system"
+	"github.com/kringdb/kring/internal/testkit/memgossip"
 	"github.com/kringdb/kring/internal/testkit/memnet"
 )
 
@@ -83,69 +83,6 @@ func (p *process) awaitResume() {
 
 func (p *process) ClockAhead() time.Duration { return time.Duration(p.machine.clockAhead.Load()) }
 
-// gossipSockets implements memberlist.Transport.
-type gossipSockets struct {
-	process  *process
-	listener net.Listener
-	socket   *memnet.Socket
-	packets  chan *memberlist.Packet
-	streams  chan net.Conn
-	closed   chan struct{}
-}
-
 func (p *process) Gossip(address string) (memberlist.Transport, error) {
-	g := &gossipSockets{process: p, packets: make(chan *memberlist.Packet, 1024), streams: make(chan net.Conn), closed: make(chan struct{})}
-	var err error
-	if g.listener, err = p.Listen(address); err != nil {
-		return nil, err
-	}
-	g.socket, err = p.Bind(address, func(from netip.AddrPort, data []byte) {
-		select {
-		case g.packets <- &memberlist.Packet{Buf: data, From: net.UDPAddrFromAddrPort(from), Timestamp: time.Now()}:
-		default:
-		}
-	})
-	go g.accept()
-	return g, err
-}
-
-func (g *gossipSockets) accept() {
-	for {
-		conn, err := g.listener.Accept()
-		if err != nil {
-			return
-		}
-		select {
-		case g.streams <- conn:
-		case <-g.closed:
-			conn.Close()
-		}
-	}
-}
-
-func (g *gossipSockets) FinalAdvertiseAddr(ip string, port int) (net.IP, int, error) {
-	return net.ParseIP(ip).To4(), port, nil
-}
-
-func (g *gossipSockets) WriteTo(data []byte, address string) (time.Time, error) {
-	to, err := netip.ParseAddrPort(address)
-	if err == nil {
-		g.socket.Send(to, data)
-	}
-	return time.Now(), err
-}
-
-func (g *gossipSockets) DialTimeout(address string, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	return g.process.Dial(ctx, address)
-}
-
-func (g *gossipSockets) PacketCh() <-chan *memberlist.Packet { return g.packets }
-func (g *gossipSockets) StreamCh() <-chan net.Conn           { return g.streams }
-
-func (g *gossipSockets) Shutdown() error {
-	close(g.closed)
-	g.socket.Close()
-	return g.listener.Close()
+	return memgossip.Listen(p.Host, address)
 }
