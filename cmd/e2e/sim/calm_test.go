@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -27,7 +28,8 @@ func predictedDrain(c *cluster, begun func()) {
 		return
 	}
 	begun()
-	c.limit(pick[uint64](c.world, 64<<10, 250<<10, 64<<20), 8)
+	rate := pick[uint64](c.world, 64<<10, 250<<10, 64<<20)
+	c.limit(rate, 8)
 	c.awaitRest()
 	request := api.OperationRequest{Kind: "drain", Node: s.id}
 	plan, err := ask(c.world, func(ctx context.Context) (*api.Plan, error) {
@@ -71,8 +73,9 @@ func predictedDrain(c *cluster, begun func()) {
 	}
 	c.say("predicted: %d copies in %d ms; moved: %+v; throttled: %t", plan.Copies, plan.DurationMillis, *o.Moved, cut)
 	c.check(cost, o.Moved.Copies <= plan.Copies*3/2+2, "the dry run has announced %d copies, and %d have moved", plan.Copies, o.Moved.Copies)
-	const factor, slack = 3, 5 * time.Second
-	spared := int(c.history.installs.Load()-installs) < o.Moved.Copies // some copies have needed no snapshot
+	const factor = 3
+	slack := 5*time.Second + time.Second*movecost.Copy/time.Duration(rate) // an estimate counts whole copies
+	spared := int(c.history.installs.Load()-installs) < o.Moved.Copies     // some copies have needed no snapshot
 	for at, left := range promised {
 		took := o.Ended.Sub(at)
 		faster := spared || at.After(began) && !at.After(throttled.Add(time.Second))
