@@ -74,7 +74,7 @@ const (
 	rejoinEvery        = 5 * time.Second        // interval between calls to configured addresses that no live member has
 	searchLeast        = 500 * time.Millisecond // the same interval while no coordinator is alive; see rejoinPause
 	searchPerMember    = 20 * time.Millisecond
-	seekPerMember      = 100 * time.Millisecond // so all members together make ten exchanges a second; see seekCoordinators
+	seekPerMember      = 100 * time.Millisecond // so all members together seek ten times a second
 	joinTells          = 10 * time.Second       // interval between warnings while no other member has been reached
 	lookupTimeout      = 2 * time.Second        // a name may appear while a name server still looks elsewhere for it
 	maxCalls           = 16                     // addresses that are contacted at the same time

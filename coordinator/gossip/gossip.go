@@ -356,7 +356,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 	failed := make(chan error, 1)
 	beside.Go(func() { g.probeRivals(ctx) })
 	beside.Go(func() { g.askJoins(ctx) })
-	beside.Go(func() { g.seekCoordinators(ctx) })
+	beside.Go(func() { g.seek(ctx) })
 	beside.Go(func() {
 		if err := g.followName(ctx); err != nil {
 			failed <- err

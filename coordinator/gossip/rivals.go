@@ -233,16 +233,21 @@ func (g *Gossip) feel(m *Member, alone bool) pulse {
 			g.logger.Debug("gossip: asking whether a process runs", "address", m.GRPCAddress, "error", err)
 		}
 	}
-	address, err := netip.ParseAddrPort(m.Address)
-	if err != nil {
-		return silence
-	}
 	for range settlePings {
-		if _, err = g.list.Load().Ping(memberName(m.Role, m.ID, m.BootID), net.UDPAddrFromAddrPort(address)); err == nil {
+		if g.ping(m) {
 			return running
 		}
 	}
 	return silence
+}
+
+// ping reports whether this boot of a member answers a datagram.
+func (g *Gossip) ping(m *Member) bool {
+	address, err := netip.ParseAddrPort(m.Address)
+	if err == nil {
+		_, err = g.list.Load().Ping(memberName(m.Role, m.ID, m.BootID), net.UDPAddrFromAddrPort(address))
+	}
+	return err == nil
 }
 
 // judge records which boots have ended, and which clashes there are. self is the boot ID of this process.

@@ -11,12 +11,20 @@ import (
 
 func isLiveCoordinator(m Member) bool { return m.Role == RoleCoordinator && m.Alive }
 
-// seekCoordinators exchanges the list of members more often while no coordinator is alive. This process may have missed the
-// announcement of a new one.
-func (g *Gossip) seekCoordinators(ctx context.Context) {
-	for backoff.Pause(ctx, max(searchLeast, time.Duration(g.list.Load().NumMembers())*seekPerMember)) {
-		if address := informant(g.Members(), g.Addr()); address != "" {
+// seek finds the members that the configured addresses do not lead to, because those are out of date.
+//
+// While no coordinator is alive, it exchanges the list of members more often: this process may have missed the announcement of a new one.
+// It also pings the members that seem dead, because they may only have been cut off. Another process at such an address does not answer.
+func (g *Gossip) seek(ctx context.Context) {
+	for backoff.Pause(ctx, max(searchLeast, time.Duration(g.list.Load().NumMembers())*seekPerMember)) && !g.closed.Load() {
+		members := g.Members()
+		if address := informant(members, g.Addr()); address != "" {
 			g.join(address)
+		}
+		if silent := slices.DeleteFunc(members, func(m Member) bool { return m.Alive || m.Leaving }); len(silent) > 0 {
+			if m := &silent[rand.IntN(len(silent))]; g.ping(m) {
+				g.join(m.Address)
+			}
 		}
 	}
 }

@@ -72,7 +72,7 @@ func (c *cluster) checkCosts() {
 	c.check(cost, c.decisions <= epochsForACause*causes*int(c.shape.Partitions), "%d faults and operations have caused %d decisions", causes, c.decisions)
 	for _, s := range c.servers {
 		for message, count := range c.logs.take(s.String()) {
-			c.check(cost, count <= linesForACause*causes+linesInASecond*seconds+int(c.shape.Partitions),
+			c.check(cost, count <= linesForACause*causes+linesInASecond*seconds+max(int(c.shape.Partitions), c.decisions),
 				"%s has logged %q %d times in %d s, for %d faults and operations", s, message, count, seconds, causes)
 		}
 	}

@@ -25,7 +25,7 @@ import (
 type protection struct {
 	source, standby *cluster
 	ledger          *ledger
-	target          string
+	target, keep    string
 	backup, applier *job
 	printed         [][]string // the commands that kring recover has printed, the newest first
 }
@@ -49,14 +49,26 @@ func (c *cluster) protect(kept *ledger) *protection {
 	if early {
 		follow()
 	}
-	p.backup = c.startJob(slices.Concat(words("backup %s --continuous --every 1m", p.target),
-		words("%s", pick(c.world, "--keep-daily 14", "--keep 1", "--keep-within 1h")))...)
+	p.startBackup(pick(c.world, "--keep-daily 14", "--keep 1", keepAnHour))
 	if !early {
 		follow()
 	}
 	p.awaitStandby()
 	p.standby.observe()
 	return p
+}
+
+const keepAnHour = "--keep-within 1h"
+
+// startBackup starts the continuous backup, or restarts it with another retention.
+func (p *protection) startBackup(keep string) {
+	if keep == p.keep {
+		return
+	}
+	if p.backup != nil {
+		p.backup.end()
+	}
+	p.keep, p.backup = keep, p.source.startJob(words("backup %s --continuous --every 1m %s", p.target, keep)...)
 }
 
 // awaitStandby adds keys to the ledger, and waits until the standby has all. So the backup has them too.
@@ -240,6 +252,9 @@ func (p *protection) setDisksBack(c *cluster, begun func()) {
 func (p *protection) deleteByMistake(begun func()) {
 	c := p.source
 	begun()
+	defer p.startBackup(p.keep)
+	p.startBackup(keepAnHour) // with a shorter retention, the next backup would prune the moment before the mistake
+	p.awaitSaved()
 	absent := need(p.ledger.missing(c))
 	c.insist(words("del --prefix %s1", ledgerPrefix))
 	c.await("the standby deletes the keys too", func() error {

@@ -4,6 +4,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -89,5 +90,23 @@ func TestFailedCommandTakesNoEffectLater(t *testing.T) {
 		mend()
 		c.heal()
 		c.verify("that n1 is up", c.ofNode(c.server("n1"), func(n *api.Node) bool { return n.Label != "up" }))
+	})
+}
+
+// All addresses in --join are out of date, and both sides of a cut have long declared each other dead.
+func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
+	play(t, 3, func(c *cluster) {
+		recoveries().try(c, "new-addresses")
+		c.heal()
+		c.causes += 3
+		inside := []*server{c.server("c1"), c.server("n1")}
+		for _, s := range inside {
+			for _, other := range c.servers {
+				if !slices.Contains(inside, other) {
+					c.later = append(c.later, c.network.Cut(s.ip, other.ip), c.network.Cut(other.ip, s.ip))
+				}
+			}
+		}
+		c.sleep(45 * time.Second)
 	})
 }

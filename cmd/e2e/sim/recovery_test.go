@@ -150,7 +150,7 @@ func replaceCoordinator(c *cluster, begun func()) {
 	c.insist(words("coordinator replace %s %s", old.id, next.id))
 	c.retire(old)
 	c.updateJoin()
-	// The manual leaves --join for the next start. But running members that have lost each other find the cluster only through it.
+	// The manual leaves --join for the next start. But a member that has not yet reached any other finds the cluster only through it.
 	for _, s := range c.servers {
 		if len(c.join) == 1 && s != next {
 			c.later = append(c.later, func() { s.kill(); s.restart() })
