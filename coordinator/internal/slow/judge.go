@@ -104,10 +104,13 @@ func (j *Judge) Look(in *Input) *kringv1.SidelineCommand {
 			r.note(c.slow(id), in.Now)
 			continue
 		}
+		cause := lastOf(in.Sidelining, id).GetCause()
+		// The leader sees failures itself. For delays, it needs a witness with a second peer, which a cluster of two nodes never has.
+		needsWitness := cause != causeFailures && len(in.Table.Members) > 2
 		switch ill, measured := c.stillIll(id); {
-		case ill || in.Status[id] == Away || lastOf(in.Sidelining, id).GetCause() == causeDisk && c.syncsSlowly(id):
+		case ill || in.Status[id] == Away || cause == causeDisk && c.syncsSlowly(id):
 			r.wellFor = 0
-		case measured && in.Status[id] == Present:
+		case (measured || !needsWitness) && in.Status[id] == Present:
 			r.wellFor += min(passed, time.Second)
 		}
 	}

@@ -406,3 +406,20 @@ func TestRoom(t *testing.T) {
 	require.True(t, HasRoom(table, &table.Members[1]))
 	require.False(t, HasRoom(table, &table.Members[2]))
 }
+
+func TestReturnWithoutAWitness(t *testing.T) {
+	for _, test := range []struct {
+		cause   string
+		nodes   int
+		returns bool
+	}{{causeFailures, 3, true}, {causeNetwork, 2, true}, {causeNetwork, 3, false}} {
+		c := newCluster(t, 3)
+		c.change = func(_ string, d *kringv1.Delays, _ *kringv1.Load) { d.Peers = nil }
+		c.pass(kept)
+		c.decide(&kringv1.SidelineCommand{Change: &kringv1.SidelineCommand_Begin{Begin: &kringv1.Sideline{NodeId: "n1", Cause: test.cause, HoldMillis: 1000}}})
+		table, later := *c.table(), c.now().Add(time.Second)
+		table.Members = table.Members[:test.nodes]
+		cmd := c.judge.Look(&Input{Now: later, Wall: later, Table: &table, Sidelining: c.scribe.State.Sidelining, Status: map[ring.NodeID]Status{"n1": Present}})
+		require.Equal(t, test.returns, cmd.GetEnd() == "n1", "%+v", test)
+	}
+}
