@@ -135,17 +135,20 @@ func (r *taker) askLog(ctx context.Context, mark *kringv1.BackupMark, at *kringv
 	req := &kringv1.ReadPageRequest{
 		ClusterId: r.id, Partition: at.GetPartition(), Log: true, Urgent: true, Since: mark.GetSeq() - 1, Until: mark.GetSeq(), Mark: mark,
 	}
-	for { // if the primary rejects the mark, a second request shows whether it has another entry of that number
+	// If a primary rejects the mark, a second request shows whether it has another entry of that number. Its successor may have a longer log.
+	for rejecter := new(kringv1.BackupPosition); ; {
 		switch resp, err := r.cluster.ReadPage(ctx, req); {
 		case err != nil:
 			return false, false, err
 		case resp.GetPostponed():
-		case req.Mark == nil:
-			return false, !resp.GetTrimmed(), nil
-		case !resp.GetUnproven():
+		case resp.GetUnproven():
+			req.Mark, rejecter = nil, resp.GetPosition()
+		case req.Mark != nil:
 			return true, false, nil
+		case resp.GetPosition().GetEpoch() == rejecter.GetEpoch() && resp.GetPosition().GetRun() == rejecter.GetRun():
+			return false, !resp.GetTrimmed(), nil
 		default:
-			req.Mark = nil
+			req.Mark = mark
 		}
 	}
 }

@@ -134,3 +134,22 @@ func TestLossStaysHeldAfterTheClockWasBehind(t *testing.T) {
 		require.NoError(t, err)
 	}
 }
+
+// A new copy cannot prove a mark, because it has no history. At any call, an older copy takes over from it.
+func TestFailoverFromACopyWithoutHistoryIsNoLoss(t *testing.T) {
+	for calls := range 30 {
+		c, to := backedUp(t)
+		c.failOver()
+		trimLogs(c)
+		c.between = func() {
+			calls--
+			if calls == 0 {
+				for i := range c.logs {
+					c.logs[i].trim = 0
+				}
+				c.failOver()
+			}
+		}
+		require.Empty(t, take(t, c, to).Follows)
+	}
+}
