@@ -93,13 +93,14 @@ func TestFailedCommandTakesNoEffectLater(t *testing.T) {
 	})
 }
 
-// All addresses in --join are out of date, and both sides of a cut have long declared each other dead.
+// All addresses in --join are out of date, and three parts of the network have long declared each other dead.
 func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
 	play(t, 3, func(c *cluster) {
 		recoveries().try(c, "new-addresses")
 		c.heal()
 		c.causes += 3
 		inside := []*server{c.server("c1"), c.server("n1")}
+		c.later = append(c.later, c.network.Isolate(c.server("n2").ip))
 		for _, s := range inside {
 			for _, other := range c.servers {
 				if !slices.Contains(inside, other) {
