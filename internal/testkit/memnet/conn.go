@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -128,6 +129,10 @@ func (c *conn) Write(b []byte) (int, error) {
 		case err != nil:
 			return 0, failure("write", err)
 		case c.peer.closed && !n.isCut(from, to) && !n.isCut(to, from):
+			// A reset does not overtake data. After a failed write, gRPC spins until its reader has failed too.
+			if slices.ContainsFunc(c.arrivals, func(a arrival) bool { return a.at.After(now) }) {
+				return len(b), nil
+			}
 			return 0, failure("write", syscall.EPIPE)
 		case len(b) == 0:
 			return 0, nil
