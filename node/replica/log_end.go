@@ -49,6 +49,13 @@ func (c *Core) askEnds(p *partition) bool {
 	return true
 }
 
+// continuesWait reports whether the wait for silent replicas continues in config, in which this node is the primary again. Otherwise each
+// new joiner would restart Config.EndPatience. A new epoch forgets the reports, so none of them may speak against this log.
+func (p *partition) continuesWait(config *ring.Partition) bool {
+	return p.asksEnds && config.Epoch == p.config.Epoch.Next() && slices.Equal(config.InSync, p.config.InSync) &&
+		p.furthest() == nil && p.provenOld() == nil
+}
+
 // hearEnd processes a member's report of where its log ends.
 func (c *Core) hearEnd(p *partition, m *member, a *Ack) {
 	// Nodes of an earlier version do not report the end: these are zeros then.

@@ -72,8 +72,12 @@ func TestSetBackPrimaryWaitsForThoseThatStartLater(t *testing.T) {
 	r.configure(r.of(2, []int{0, 1}, []int{2}), 0, 2)
 	r.pass(time.Minute)
 	require.Equal(t, "1@1 2@1", r.log(0), "n2 has the rest")
-	r.pass(DefaultConfig().EndPatience)
-	require.Equal(t, "1@1 2@1 3@2", r.log(0), "n2 is taken for lost")
+	r.configure(r.of(4, []int{0, 1}, []int{2}), 0, 2)
+	r.pass(DefaultConfig().EndPatience - time.Second)
+	require.Equal(t, "1@1 2@1", r.log(0), "n2 may have been the primary of epoch 3, so the wait has begun again")
+	r.configure(r.of(5, []int{0, 1}, []int{2}), 0, 2)
+	r.pass(2 * time.Second)
+	require.Equal(t, "1@1 2@1 3@5", r.log(0), "the next epoch continues the wait, and n2 is taken for lost")
 }
 
 // TestRunningFollowerAsksNobody checks that a failover to a replica that has not restarted takes no additional round

@@ -283,12 +283,15 @@ func (c *Core) configure(config *ring.Partition) {
 			c.raise(p, config.Clone())
 		}
 	case config.Primary == c.cfg.Self:
-		released := c.takesReleased(p, config)
+		released, continues, since := c.takesReleased(p, config), p.continuesWait(config), p.asksSince
 		c.promise(p, config.Clone())
 		if released {
 			p.grantUntil = c.now
 		}
 		c.becomePrimary(p)
+		if continues {
+			p.asksSince = since
+		}
 	default:
 		asked := p.hasAsked(config)
 		// A follower takes the epoch from here or from its primary's first message, whichever comes first. The sooner it
