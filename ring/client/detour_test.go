@@ -172,3 +172,11 @@ func TestDetourWithoutARelayEndsWhenTheNodeIsDown(t *testing.T) {
 	b.coordinator.set(&next)
 	b.awaitNoDetour(t)
 }
+
+func TestOnlyADrainingNodeWithCopiesNeedsAPath(t *testing.T) {
+	m := ring.Member{Node: "n1", Store: 1, Address: "a", State: ring.MemberDraining}
+	p := &pool{table: &ring.Table{Members: []ring.Member{m}, Partitions: []ring.Partition{{InSync: []ring.Replica{m.Replica()}}}}}
+	require.NotNil(t, p.up("n1", "a"))
+	p.table.Partitions[0].InSync = nil
+	require.Nil(t, p.up("n1", "a"))
+}

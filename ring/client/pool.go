@@ -98,6 +98,10 @@ func (p *pool) up(id ring.NodeID, address string) *ring.Member {
 	if m == nil || m.Address != address || m.State == ring.MemberDown {
 		return nil
 	}
+	// The map does not say whether a draining node is down. If it is, its copies leave the in-sync sets.
+	if m.State == ring.MemberDraining && !slices.ContainsFunc(p.table.Partitions, func(q ring.Partition) bool { return q.IsInSync(m.Replica()) }) {
+		return nil
+	}
 	return m
 }
 
