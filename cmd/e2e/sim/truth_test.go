@@ -247,7 +247,7 @@ func (c *cluster) writable(gateway *server) int {
 	return status
 }
 
-// standing is the rest of an operation, and since when that has not changed.
+// standing is the rest of an operation, and since when that has not changed without a stated reason.
 type standing struct {
 	copies int
 	bytes  uint64
@@ -259,10 +259,11 @@ func (o *observer) checkOperations(v *view) {
 	const standsFor = time.Minute // longer than any fault, and than a copy at the lowest limit
 	for i := range v.operations.Operations {
 		op := &v.operations.Operations[i]
-		if p, before := op.Progress, o.stands[op.ID]; p != nil && (before.since.IsZero() || p.CopiesLeft != before.copies || p.BytesLeft < before.bytes) {
+		if p, before := op.Progress, o.stands[op.ID]; p != nil &&
+			(before.since.IsZero() || op.Message != "" || p.CopiesLeft != before.copies || p.BytesLeft < before.bytes) {
 			o.stands[op.ID] = standing{p.CopiesLeft, p.BytesLeft, time.Now()}
 		} else if p != nil && p.CopiesMoving > 0 {
-			o.check(progress, time.Since(before.since) < standsFor || op.Message != "", "%s %s has stood at %+v for %v, and does not say why",
+			o.check(progress, time.Since(before.since) < standsFor, "%s %s has stood at %+v for %v, and does not say why",
 				op.Kind, op.Node, *p, standsFor)
 		}
 		if op.Progress == nil || op.Progress.EtaMillis == 0 || op.Progress.CopiesMoving > 0 || !strings.HasPrefix(op.Message, "waits") {
