@@ -143,3 +143,16 @@ func valueOf(t *testing.T, g prometheus.Gauge) float64 {
 	require.NoError(t, g.Write(&out))
 	return out.GetGauge().GetValue()
 }
+
+func TestOnlyAMemberMayReplaceItsDamagedStore(t *testing.T) {
+	virtually(t, func(t *testing.T) {
+		c := newCluster(t, 1, 1)
+		n := c.form(1)[0]
+		req := &kringv1.RegisterRequest{ClusterId: n.clusterID, Member: n.member, OnlyReplaces: true}
+		_, err := c.leader().client().Register(timeout(t), req)
+		require.NoError(t, err)
+		req.Member = statetest.Member(2)
+		_, err = c.leader().client().Register(timeout(t), req)
+		require.ErrorContains(t, err, "n2 was removed")
+	})
+}

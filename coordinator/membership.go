@@ -18,6 +18,10 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	if err := checkLevel(c.mapFeed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
 		return nil, err
 	}
+	if id := req.GetMember().GetNodeId(); req.GetOnlyReplaces() && c.mapFeed.table().Member(ring.NodeID(id)) == nil {
+		return nil, kverr.Newf(kverr.WrongStore, "node %s was removed from the cluster: stop the process; to join as a new node, "+
+			"delete the data directory and start it again", id)
+	}
 	if t := c.mapFeed.table(); !c.machine.knowsStore(ring.StoreID(req.GetMember().GetStoreId())) {
 		replaced := c.checkReplaced(t, req.GetMember(), time.Now())
 		if err := c.beats.checkTakeover(t, req.GetMember(), time.Now()); err != nil {

@@ -19,7 +19,7 @@ import (
 const replaceTells = 10 * time.Second
 
 // askToReplace registers the store that replaces the damaged one. The coordinators refuse it if a partition would have
-// no complete copy left. askToReplace repeats the request until they decide or ctx ends.
+// no complete copy left, or if the node was removed. askToReplace repeats the request until they decide or ctx ends.
 func (n *nodeRunner) askToReplace(ctx context.Context, id store.Identity, start uint64) (err error) {
 	coordinators, err := client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: n.member.gossip.Seeds, DialOptions: n.config.Security.DialOptions(identity.Coordinator), Logger: n.config.Logger,
@@ -28,7 +28,7 @@ func (n *nodeRunner) askToReplace(ctx context.Context, id store.Identity, start 
 		return err
 	}
 	defer func() { err = errors.Join(err, coordinators.Close()) }()
-	req := &kringv1.RegisterRequest{ClusterId: id.ClusterID, NewestLevel: ring.NewestLevel, Member: &kringv1.Member{
+	req := &kringv1.RegisterRequest{ClusterId: id.ClusterID, NewestLevel: ring.NewestLevel, OnlyReplaces: id.ClusterID != "", Member: &kringv1.Member{
 		NodeId: string(id.Node), StoreId: uint64(id.Store), BootCount: id.Boot, StartId: start, Address: n.address,
 		Zone: n.config.Zone, Weight: cmp.Or(n.config.Weight, ring.DefaultWeight),
 	}}

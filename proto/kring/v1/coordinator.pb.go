@@ -134,7 +134,8 @@ type RegisterRequest struct {
 	// since. A data directory that was copied or set back does not know the newest accepted start. It is refused for
 	// that.
 	StartsBefore  []uint64 `protobuf:"fixed64,4,rep,packed,name=starts_before,json=startsBefore,proto3" json:"starts_before,omitempty"`
-	NewestLevel   uint32   `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"` // the highest cluster level that the node supports; members of the first release send none: 0
+	NewestLevel   uint32   `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`    // the highest cluster level that the node supports; members of the first release send none: 0
+	OnlyReplaces  bool     `protobuf:"varint,40,opt,name=only_replaces,json=onlyReplaces,proto3" json:"only_replaces,omitempty"` // the node has emptied a damaged store by itself, so it must not join as a new member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -202,6 +203,13 @@ func (x *RegisterRequest) GetNewestLevel() uint32 {
 		return x.NewestLevel
 	}
 	return 0
+}
+
+func (x *RegisterRequest) GetOnlyReplaces() bool {
+	if x != nil {
+		return x.OnlyReplaces
+	}
+	return false
 }
 
 type RegisterResponse struct {
@@ -3109,14 +3117,15 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xc5\x01\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xea\x01\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12!\n" +
 	"\fgateway_http\x18\x03 \x01(\tR\vgatewayHttp\x12#\n" +
 	"\rstarts_before\x18\x04 \x03(\x06R\fstartsBefore\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"V\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12#\n" +
+	"\ronly_replaces\x18( \x01(\bR\fonlyReplaces\"V\n" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
