@@ -111,3 +111,13 @@ func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
 		c.sleep(45 * time.Second)
 	})
 }
+
+func TestMembersRememberAGatewayBesideItsTwin(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		twin := c.of(identity.Gateway)[0].newTwin()
+		twin.start()
+		c.sleep(noticeWithin)
+		twin.kill()
+		recoveries().try(c, "new-addresses")
+	})
+}
