@@ -44,6 +44,7 @@ type Gossip struct {
 	writing     atomic.Bool // Config.Remember is being written; only the goroutine that set writing uses remembered
 	// remembered is the text that was last written to Config.Remember.
 	remembered string
+	memorized  []Member // whose addresses remember has chosen; only Run uses it
 
 	// announcing has one place. Whatever changes meta or list holds it, also while memberlist waits for the network. Readers never need it.
 	announcing chan struct{}

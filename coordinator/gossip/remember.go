@@ -34,7 +34,15 @@ func (g *Gossip) remember() {
 	if g.config.Remember == "" {
 		return
 	}
-	text := memorable(g.view.withRivals(), g.Addr())
+	members := g.Members()
+	for _, old := range g.memorized { // a second process may have taken the name of a member that was only cut off
+		if !slices.ContainsFunc(members, func(m Member) bool { return m.Address == old.Address }) {
+			members = append(members, Member{Role: old.Role, Address: old.Address})
+		}
+	}
+	text := memorable(slices.Clone(members), g.Addr())
+	addresses := strings.Fields(text)
+	g.memorized = slices.DeleteFunc(members, func(m Member) bool { return !slices.Contains(addresses, m.Address) })
 	if text == "" || !g.writing.CompareAndSwap(false, true) {
 		return
 	}
@@ -55,25 +63,6 @@ func (g *Gossip) remember() {
 		}
 		g.remembered = text
 	}()
-}
-
-// withRivals returns the members, and then the other live processes that run as one of them. Either may be the one that stays.
-func (v *view) withRivals() []Member {
-	all := v.members()
-	listed := make(map[string]bool, len(all))
-	for i := range all {
-		listed[all[i].Address] = true
-	}
-	var rivals []Member
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	for _, m := range v.boots {
-		if m.Alive && !listed[m.Address] {
-			rivals = append(rivals, m)
-		}
-	}
-	slices.SortFunc(rivals, func(a, b Member) int { return cmp.Compare(a.Address, b.Address) })
-	return append(all, rivals...)
 }
 
 // memorable returns the addresses of members, one a line. The roles take turns, because the members of a role often get new

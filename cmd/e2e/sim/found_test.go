@@ -114,9 +114,12 @@ func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
 
 func TestMembersRememberAGatewayBesideItsTwin(t *testing.T) {
 	play(t, 1, func(c *cluster) {
-		twin := c.of(identity.Gateway)[0].newTwin()
+		s := c.of(identity.Gateway)[0]
+		twin, mend := s.newTwin(), c.network.Isolate(s.ip)
+		c.sleep(2 * noticeWithin)
 		twin.start()
 		c.sleep(noticeWithin)
+		mend()
 		twin.kill()
 		recoveries().try(c, "new-addresses")
 	})
