@@ -138,7 +138,9 @@ func (c *cluster) heal() {
 	for _, name := range slices.Sorted(maps.Keys(c.claims)) {
 		c.verify("since then, "+name, c.claims[name])
 	}
-	c.checkCosts()
+	if !c.held { // otherwise, the healing has not waited for the moves
+		c.checkCosts()
+	}
 	c.afterHealing, c.fragile, c.damaged = nil, false, false
 	for _, s := range c.servers {
 		s.emptied = false

@@ -124,3 +124,18 @@ func TestMembersRememberAGatewayBesideItsTwin(t *testing.T) {
 		recoveries().try(c, "new-addresses")
 	})
 }
+
+// The leader keeps dialing a machine without power. That must neither delay its stop nor count as an error of its disk.
+func TestCoordinatorStopsBesideADeadOne(t *testing.T) {
+	play(t, 3, func(c *cluster) {
+		all := c.of(identity.Coordinator)
+		powerOn := all[0].cutPower()
+		c.sleep(noticeWithin)
+		all[1].stop()
+		all[2].stop()
+		powerOn()
+		for _, s := range all {
+			s.start()
+		}
+	})
+}

@@ -114,7 +114,7 @@ func (s *server) exited(r *run, err error, asked bool) {
 		return
 	}
 	needed := s.cluster.damaged && strings.Contains(fmt.Sprint(err), "holds the last living copy") // it starts once the other copy is back
-	s.cluster.check(safety, needed || s.mayEnd > 0 || s.leaves || asked && (err == nil || s.troubles > 0), "%s has ended without a cause: %v", s, err)
+	s.cluster.check(safety, needed || s.mayEnd > 0 || s.leaves || asked && err == nil, "%s has ended without a cause: %v", s, err)
 	s.end(allKept)
 	s.cluster.sleep(restartAfter)
 	if removed := s.leaves && strings.Contains(fmt.Sprint(err), "was removed"); s.wanted && !removed {

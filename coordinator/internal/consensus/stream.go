@@ -31,11 +31,12 @@ type stream struct {
 	net.Listener
 	advertise net.Addr
 	greeting  []byte
-	security  RaftSecurity // nil: none
+	security  RaftSecurity    // nil: none
+	life      context.Context // ends with Close
+	end       context.CancelFunc
 
 	mu       sync.Mutex
 	open     map[*streamConn]struct{}
-	closed   bool
 	isolated bool // see isolate
 }
 
@@ -52,7 +53,9 @@ var _ raft.StreamLayer = (*stream)(nil)
 // newStream returns the network on l. The cluster name may have up to 255 bytes.
 func newStream(l net.Listener, advertise, cluster string) *stream {
 	greeting := append([]byte(greetingMagic), byte(len(cluster)))
+	life, end := context.WithCancel(context.Background())
 	return &stream{
+		life: life, end: end,
 		Listener: l, advertise: advertised(advertise), greeting: append(greeting, cluster...), open: map[*streamConn]struct{}{},
 	}
 }
@@ -72,40 +75,39 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	if isolated {
 		return nil, errIsolated
 	}
-	conn, err := system.DialTimeout(string(address), timeout)
+	conn, err := s.greet(s.life, string(address), timeout)
 	if err != nil {
 		return nil, err
-	}
-	if s.security != nil {
-		if conn, err = s.security.Dialed(conn); err != nil {
-			return nil, err
-		}
-	}
-	if err := errors.Join(conn.SetWriteDeadline(time.Now().Add(greetingTimeout)), writeAll(conn, s.greeting),
-		conn.SetWriteDeadline(time.Time{})); err != nil {
-		return nil, errors.Join(err, conn.Close())
 	}
 	return s.track(conn, nil)
 }
 
 // accepts reports whether a connection to the address can be opened. It sends no raft message.
 func (s *stream) accepts(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, greetingTimeout)
+	conn, err := s.greet(ctx, address, greetingTimeout)
+	// With a greeting and an orderly end, the other side logs no error.
+	return err == nil && conn.Close() == nil
+}
+
+// greet opens and secures a connection, and sends the greeting. The end of ctx interrupts each of these steps.
+func (s *stream) greet(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	raw, err := system.Dial(ctx, address)
 	if err != nil {
-		return false
+		return nil, err
 	}
-	defer raw.Close() // the attempt is all that counts
-	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
+	defer context.AfterFunc(ctx, func() { _ = raw.Close() })() // the interrupted step returns the error
 	conn := raw
 	if s.security != nil {
 		if conn, err = s.security.Dialed(raw); err != nil {
-			return false
+			return nil, err
 		}
 	}
-	// With a greeting and an orderly end, the other side logs no error.
-	return errors.Join(writeAll(conn, s.greeting), conn.Close()) == nil
+	if _, err := conn.Write(s.greeting); err != nil {
+		return nil, errors.Join(err, conn.Close())
+	}
+	return conn, nil
 }
 
 // Accept does not wait for the greeting. The first Read of the connection does, so that a silent caller does not block
@@ -147,7 +149,7 @@ func (s *stream) isolate(is bool) {
 func (s *stream) track(conn net.Conn, expect []byte) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.life.Err() != nil {
 		return nil, errors.Join(net.ErrClosed, conn.Close())
 	}
 	if s.isolated {
@@ -158,10 +160,10 @@ func (s *stream) track(conn net.Conn, expect []byte) (net.Conn, error) {
 	return c, nil
 }
 
-// Close closes the listener and every connection.
+// Close closes the listener and every connection. It also ends each dial, because raft waits for those when it stops.
 func (s *stream) Close() error {
 	s.mu.Lock()
-	s.closed = true
+	s.end()
 	open := s.open
 	s.open = map[*streamConn]struct{}{}
 	s.mu.Unlock()
@@ -213,9 +215,4 @@ func (c *streamConn) Close() error {
 	delete(c.stream.open, c)
 	c.stream.mu.Unlock()
 	return c.Conn.Close()
-}
-
-func writeAll(w io.Writer, b []byte) error {
-	_, err := w.Write(b)
-	return err
 }

@@ -135,7 +135,7 @@ type RegisterRequest struct {
 	// that.
 	StartsBefore  []uint64 `protobuf:"fixed64,4,rep,packed,name=starts_before,json=startsBefore,proto3" json:"starts_before,omitempty"`
 	NewestLevel   uint32   `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`    // the highest cluster level that the node supports; members of the first release send none: 0
-	OnlyReplaces  bool     `protobuf:"varint,40,opt,name=only_replaces,json=onlyReplaces,proto3" json:"only_replaces,omitempty"` // the node has emptied a damaged store by itself, so it must not join as a new member
+	OnlyReplaces  bool     `protobuf:"varint,40,opt,name=only_replaces,json=onlyReplaces,proto3" json:"only_replaces,omitempty"` // the node has emptied a damaged store automatically, so it must not join as a new member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
