@@ -123,7 +123,7 @@ func startBreakable(t *testing.T, request local.Request, i isolation) *breakable
 	b.control, err = chaos.NewCluster(b.Cluster)
 	require.NoError(t, err)
 	t.Cleanup(b.control.Close)
-	b.backups, err = breakage.NewBackups(b.control, t.TempDir())
+	b.backups, err = breakage.NewBackups(b.control.REST(), t.TempDir())
 	require.NoError(t, err)
 	b.addStrangers(t, kring, filepath.Join(dir, "strangers"))
 	return b

@@ -7,11 +7,13 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/faults"
+	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/ring/client"
@@ -21,10 +23,11 @@ var plainDialer net.Dialer
 
 // clients are the checked loads of the soak, over REST and with the Go client, and a load on Redis's port.
 type clients struct {
-	cluster *cluster
-	loads   map[string]*faults.Load
-	redis   *redisLoad
-	sent    atomic.Int64 // bytes of large values
+	cluster  *cluster
+	loads    map[string]*faults.Load
+	overREST *faults.REST
+	redis    *redisLoad
+	sent     atomic.Int64 // bytes of large values
 }
 
 func (c *cluster) startClients() *clients {
@@ -39,7 +42,10 @@ func (c *cluster) startClients() *clients {
 		MixedSizes: c.chance(25), Pause: 700 * time.Millisecond,
 	}
 	overREST := faults.NewREST(need(bench.NewREST(bench.RESTConfig{Addresses: c.gateways(), Connections: 16, Token: token})))
-	config.Prefix = "rest/"
+	config.Prefix, all.overREST = "rest/", overREST
+	if c.trueClocks {
+		config.Expiring = 1
+	}
 	all.loads = map[string]*faults.Load{"REST": c.newLoad(countedStore{overREST, &all.sent}, config)}
 
 	var seeds atomic.Pointer[[]string]
@@ -81,22 +87,36 @@ func (all *clients) bytes() int64 {
 
 // audit stops the clients, and reads back what they have written. The cluster must be whole.
 func (all *clients) audit() {
-	c := all.cluster
 	all.redis.stop()
 	for name, load := range all.loads {
-		var verdicts []faults.Verdict
-		c.outside(func() {
-			load.Stop()
-			load.Audit(context.Background())
-			verdicts = load.Verdicts()
-		})
-		for _, v := range verdicts {
-			c.check(safety, v.Violations == 0, "%s: %s: %q", name, v.Check, v.Findings)
-		}
-		c.check(progress, load.Counts().Acknowledged() > 0, "%s has written nothing", name)
-		c.say("%s: %d writes", name, load.Counts().Acknowledged())
+		all.cluster.auditLoad(name, load)
 	}
 	all.redis.audit()
+}
+
+func (c *cluster) auditLoad(name string, load *faults.Load) {
+	var verdicts []faults.Verdict
+	c.outside(func() {
+		load.Stop()
+		load.Audit(context.Background())
+		verdicts = load.Verdicts()
+	})
+	for _, v := range verdicts {
+		c.check(safety, v.Violations == 0, "%s: %s: %q", name, v.Check, v.Findings)
+	}
+	c.check(progress, load.Counts().Acknowledged() > 0, "%s has written nothing", name)
+	c.say("%s: %d writes", name, load.Counts().Acknowledged())
+}
+
+// startBackups takes and restores one backup after the other, beside a bank whose total each must have.
+func (all *clients) startBackups() (audit func()) {
+	c := all.cluster
+	load := c.newLoad(all.overREST, faults.LoadConfig{
+		Prefix: "saved/", Registers: -1, Inserts: -1, Lists: -1, Counters: -1, Expiring: -1, Bank: 2, Pause: 700 * time.Millisecond,
+		Backups: need(breakage.NewBackups(c.rest, filepath.Join(c.dir, "backups"))),
+	})
+	load.Start(context.Background())
+	return func() { c.auditLoad("the bank beside backups", load) }
 }
 
 // compareCopies waits until all copies of each partition are equal. No client may write.

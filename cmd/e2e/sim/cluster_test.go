@@ -56,6 +56,8 @@ type cluster struct {
 	rest    *rest.Client
 	history history
 
+	trueClocks bool // no wall clock is ever wrong, so that a client can check the moments of expiries
+
 	// What the operators have done.
 	replicas   int
 	hotBytes   int64 // that writeHot has written
@@ -91,6 +93,7 @@ func (w *world) newCluster(prefix string, s shape) *cluster {
 	}
 	c.rest = need(rest.New(c.gateways()))
 	c.await("the cluster forms", c.notWhole)
+	c.checkStores()
 	c.readOnly, c.costsSince = promise{since: time.Now()}, time.Now()
 	return c
 }

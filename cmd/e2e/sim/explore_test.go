@@ -65,13 +65,21 @@ func (w *world) explore() {
 		p = c.protect(kept)
 	}
 	c.observe()
-	load := c.startClients()
+	c.trueClocks = *only == "" && w.chance(30)
+	load, auditTTLs := c.startClients(), c.writeLongTTLs()
+	auditBackups := func() {}
+	if p == nil && w.chance(40) {
+		auditBackups = load.startBackups()
+	}
 	for range rounds {
 		c.storm(p)
 	}
+	auditBackups() // backups would take a part of the rate of the next moves
+	auditTTLs()
 	calmOperations().try(c, calmOperations().some(w, 50)...)
 	c.heal()
 	load.audit()
+	c.awaitCleanUp()
 	c.compareCopies()
 	kept.audit(c)
 	c.checkSpace(kept, load)
@@ -138,6 +146,7 @@ func (c *cluster) heal() {
 	for _, name := range slices.Sorted(maps.Keys(c.claims)) {
 		c.verify("since then, "+name, c.claims[name])
 	}
+	c.checkStores()
 	if !c.held { // otherwise, the healing has not waited for the moves
 		c.checkCosts()
 	}

@@ -30,10 +30,7 @@ func faultActs() acts {
 		"slow-link": lasting(anyRole, func(s *server) func() {
 			return s.cluster.network.Slow(s.ip, s.cluster.between(5*time.Millisecond, 200*time.Millisecond))
 		}),
-		"wrong-clock": lasting(anyRole, func(s *server) func() {
-			by := int64(pick(s.cluster.world, -time.Hour, -3*time.Second, 3*time.Second, time.Hour))
-			return raise(&s.clockAhead, by)
-		}),
+		"wrong-clock": setClockWrong,
 		"slow-disk": lasting(withDisk, func(s *server) func() {
 			by := int64(s.cluster.between(20*time.Millisecond, 300*time.Millisecond))
 			return raise(&s.disk.slowBy, by)
@@ -96,6 +93,14 @@ func ending(end func(*server) (beforeStart func())) act {
 func (s *server) restart() {
 	if s.cluster.server(s.id) == s {
 		s.start()
+	}
+}
+
+func setClockWrong(c *cluster, begun func()) {
+	if !c.trueClocks {
+		lasting(anyRole, func(s *server) func() {
+			return raise(&s.clockAhead, int64(pick(c.world, -time.Hour, -3*time.Second, 3*time.Second, time.Hour)))
+		})(c, begun)
 	}
 }
 
@@ -191,7 +196,7 @@ func (c *cluster) damage(s *server, ending string, begun func()) {
 	if name := flipBit(s.files, ending, c.random); name != "" {
 		begun()
 		c.say("  in %s of %s", name, s)
-		c.fragile, c.damaged = true, true
+		c.fragile, c.damaged, s.flipped = true, true, true
 		c.history.noteLoss(s.String(), allPartitions)
 		c.afterHealing = append(c.afterHealing, s.trouble())
 	}

@@ -139,3 +139,19 @@ func TestCoordinatorStopsBesideADeadOne(t *testing.T) {
 		}
 	})
 }
+
+// Each answer with the cluster's clock takes too long for an exact time.
+func TestWrongClockAtAStartExpiresNoKey(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		audit, s := c.writeLongTTLs(), c.server("n1")
+		c.insist(words("replicas 1 --min-insync 1 --yes")) // so it stays a primary
+		c.heal()
+		c.causes += 3
+		s.kill()
+		defer raise(&s.clockAhead, int64(time.Hour))()
+		defer c.network.Slow(s.ip, 300*time.Millisecond)()
+		s.start()
+		c.sleep(2 * noticeWithin)
+		audit()
+	})
+}

@@ -10,6 +10,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
 const ledgerPrefix = "ledger/"
@@ -81,4 +83,20 @@ func (l *ledger) audit(c *cluster) {
 		return err
 	})
 	c.check(safety, len(missing) == 0, "the %scluster has lost %d of %d keys: %v", c.prefix, len(missing), len(l.values), missing[:min(len(missing), 3)])
+}
+
+// writeLongTTLs writes keys that outlive the run, but not by a clock that is an hour ahead.
+func (c *cluster) writeLongTTLs() (audit func()) {
+	const keys, ttl = 24, 2 * longestRun
+	each := func(call func(ctx context.Context, key []byte) (rest.Answer, error)) {
+		for i := range keys {
+			key := fmt.Append(nil, "lasting/", i)
+			_, err := ask(c.world, func(ctx context.Context) (rest.Answer, error) { return call(ctx, key) })
+			c.check(safety, err == nil, "%s has a TTL of %v: %v", key, ttl, err)
+		}
+	}
+	each(func(ctx context.Context, key []byte) (rest.Answer, error) {
+		return c.rest.Put(ctx, key, key, rest.PutOptions{TTL: ttl})
+	})
+	return func() { each(c.rest.Get) }
 }

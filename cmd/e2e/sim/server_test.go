@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	grpcPort, raftPort, gossipPort, httpPort, redisPort = 7100, 7101, 7102, 8080, 6379
+	grpcPort, raftPort, gossipPort, metricsPort, httpPort, redisPort = 7100, 7101, 7102, 7103, 8080, 6379
 
 	restartAfter = time.Second      // as a supervisor does
 	stopWithin   = 30 * time.Second // what the manual asks a supervisor to allow
@@ -38,6 +38,8 @@ type server struct {
 	joins   bool       // a coordinator that forms no cluster
 	dir     string     // real files
 	files   *vfs.MemFS // a node's data
+	store   string     // its ID when the cluster was last whole; empty: the disk is new
+	flipped bool       // the node may find a flipped bit at any later time
 
 	run    *run      // nil: no process runs
 	wanted bool      // the supervisor restarts it
@@ -80,7 +82,7 @@ func (s *server) trouble() (end func()) {
 
 // emptyDisk gives a stopped member a new disk.
 func (s *server) emptyDisk() {
-	s.dir, s.files = need(os.MkdirTemp(s.cluster.dir, s.id+"-")), vfs.NewCrashableMem()
+	s.dir, s.files, s.store = need(os.MkdirTemp(s.cluster.dir, s.id+"-")), vfs.NewCrashableMem(), ""
 }
 
 // start starts the member, and keeps it running. It does not wait.
@@ -214,6 +216,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 	case identity.Node:
 		config := member.NodeConfig{
 			Common: common, Data: s.dir, Listen: s.address(grpcPort), Zone: s.zone, FS: p.nodeFiles(s.files), StoreSizes: smallFiles,
+			Metrics: s.address(metricsPort),
 			Clock: func() replica.Time {
 				p.awaitResume()
 				return replica.Time(time.Since(c.began)) + 1

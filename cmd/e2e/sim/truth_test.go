@@ -14,7 +14,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/system"
 )
 
 // noticeWithin is how long the cluster may take to notice a change: twice --hung-after.
@@ -234,8 +233,7 @@ func (o *observer) checkHealth(v *view, gateway *server, within time.Duration) {
 // writable returns the status of /writablez; 0: the gateway has not answered.
 func (c *cluster) writable(gateway *server) int {
 	status, err := ask(c.world, func(ctx context.Context) (int, error) {
-		request := need(http.NewRequestWithContext(ctx, http.MethodGet, "http://"+gateway.address(httpPort)+"/writablez", nil))
-		answer, err := (&http.Transport{DialContext: system.Dialer(&plainDialer), DisableKeepAlives: true}).RoundTrip(request)
+		answer, err := fetch(ctx, gateway.address(httpPort), "/writablez")
 		if err != nil {
 			return 0, err
 		}

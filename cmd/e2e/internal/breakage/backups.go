@@ -9,7 +9,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
-	"github.com/kringdb/kring/cmd/internal/chaos"
+	"github.com/kringdb/kring/cmd/internal/rest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -28,12 +28,12 @@ const (
 )
 
 // NewBackups returns a Backups that keeps the newest backup of c in dir.
-func NewBackups(c *chaos.Cluster, dir string) (*Backups, error) {
+func NewBackups(c *rest.Client, dir string) (*Backups, error) {
 	t, err := target.Open(dir, target.Options{Timeout: backupTimeout})
 	if err != nil {
 		return nil, err
 	}
-	return &Backups{cluster: c.REST().Backups(backupTimeout, backupParallel), target: t}, nil
+	return &Backups{cluster: c.Backups(backupTimeout, backupParallel), target: t}, nil
 }
 
 // BackUpAndRestore implements faults.Backups. It restores into memory, so that no fault can interrupt the restore.

@@ -30,7 +30,7 @@ const streamWithin = 2 * time.Minute
 
 // NewStream returns a Stream of c into dir. It starts at its first use, so that every moment has the keys of the load.
 func NewStream(c *chaos.Cluster, dir string, logger *slog.Logger) (*Stream, error) {
-	b, err := NewBackups(c, dir)
+	b, err := NewBackups(c.REST(), dir)
 	return &Stream{Backups: b, logger: logger}, err
 }
 

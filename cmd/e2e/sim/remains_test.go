@@ -1,0 +1,73 @@
+//go:build sim
+
+package sim
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+
+	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/system"
+)
+
+// This file checks what the nodes keep after faults, and what they give up.
+
+// checkStores checks that a node has a new store only after a fault has damaged or replaced the old one.
+func (c *cluster) checkStores() {
+	var members *api.Members
+	c.await("the members are read", func() (err error) {
+		members, err = ask(c.world, c.rest.Members)
+		return err
+	})
+	for i := range members.Nodes {
+		n := &members.Nodes[i]
+		if s := c.server(n.Node); s != nil {
+			c.check(safety, s.store == "" || s.store == n.Store || s.flipped, "%s has discarded its intact store %s", s, s.store)
+			s.store = n.Store
+		}
+	}
+}
+
+// awaitCleanUp waits until the nodes have released all that transactions and moves have left. No client may write.
+func (c *cluster) awaitCleanUp() {
+	gauges := []string{"kring_node_locked_keys", "kring_node_transaction_decisions"}
+	if c.chance(20) { // it takes half a minute
+		gauges = append(gauges, "kring_node_partitions_stray")
+	}
+	for _, s := range c.of(identity.Node) {
+		c.await(s.id+" cleans up", func() error {
+			_, err := ask(c.world, func(ctx context.Context) (any, error) { return nil, allZero(ctx, s.address(metricsPort), gauges) })
+			return err
+		})
+	}
+}
+
+func allZero(ctx context.Context, address string, gauges []string) error {
+	answer, err := fetch(ctx, address, "/metrics")
+	if err != nil {
+		return err
+	}
+	defer answer.Body.Close()
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(answer.Body)
+	if err != nil {
+		return err
+	}
+	for _, name := range gauges {
+		if found := families[name].GetMetric(); len(found) != 1 || found[0].GetGauge().GetValue() != 0 {
+			return fmt.Errorf("%s is %v", name, found)
+		}
+	}
+	return nil
+}
+
+// fetch sends a GET on a connection of its own.
+func fetch(ctx context.Context, address, path string) (*http.Response, error) {
+	transport := &http.Transport{DialContext: system.Dialer(&plainDialer), DisableKeepAlives: true, DisableCompression: true}
+	return transport.RoundTrip(need(http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+path, nil)))
+}
