@@ -16,7 +16,7 @@ import (
 // the kept time continues at the rate of the monotonic clock.
 type keptClock struct {
 	offset time.Duration // Unix time minus the node's monotonic clock
-	told   bool          // a coordinator has sent the time since this start; before that, the wall clock is used
+	told   bool          // a coordinator has sent an exact time since this start; before that, see guess
 	at     replica.Time  // time of the newest comparison
 
 	kept departure // from the median of the nodes' kept times
@@ -62,7 +62,7 @@ func (k *keptClock) learn(at replica.Time, wall time.Duration, c *kringv1.Clocks
 	k.at = at
 	if !k.told {
 		k.told = true
-		return k.begin(at, c)
+		return k.step(k.firstStep(at, c))
 	}
 	if c.GetKeptFrom() != 0 {
 		if off := outside(k.unix(at), c.GetKeptFrom(), c.GetKeptTo()); k.kept.lasts(off, at, followNodes) {
@@ -79,9 +79,20 @@ func (k *keptClock) learn(at replica.Time, wall time.Duration, c *kringv1.Clocks
 	return 0
 }
 
-// begin adopts the nodes' kept time, or the time of the wall clocks if no node has a kept time yet. If the two middle
-// clocks disagree, it adopts the earlier one. Keys then expire late, which can be corrected.
-func (k *keptClock) begin(at replica.Time, c *kringv1.Clocks) time.Duration {
+// guess corrects a wall clock that is far off, until the node has an exact time. A slow or early answer suffices for that.
+func (k *keptClock) guess(at replica.Time, c *kringv1.Clocks) (stepped time.Duration) {
+	if k.told || c == nil {
+		return 0
+	}
+	if by := k.firstStep(at, c); by.Abs() > clockNear {
+		return k.step(by)
+	}
+	return 0
+}
+
+// firstStep returns the way to the nodes' kept time, or to the time of the wall clocks if no node has a kept time yet. If the two middle
+// clocks disagree, it takes the earlier one. Keys then expire late, which can be corrected.
+func (k *keptClock) firstStep(at replica.Time, c *kringv1.Clocks) time.Duration {
 	from, to := c.GetWallFrom(), c.GetWallTo()
 	if c.GetKeptFrom() != 0 {
 		from, to = c.GetKeptFrom(), c.GetKeptTo()
@@ -89,7 +100,7 @@ func (k *keptClock) begin(at replica.Time, c *kringv1.Clocks) time.Duration {
 	if to-from > int64(clockNear) {
 		to = from
 	}
-	return k.step(outside(k.unix(at), from, to))
+	return outside(k.unix(at), from, to)
 }
 
 func (k *keptClock) step(by time.Duration) time.Duration {
@@ -139,12 +150,12 @@ func (e *engine) skew() time.Duration {
 // each change, how far this machine's wall clock is from the kept time.
 func (n *Node) compareClocks(sent, answered replica.Time, c *kringv1.Clocks) {
 	trip := answered - sent
-	if !n.trips.usable(time.Duration(trip)) {
-		return
-	}
 	e := n.engine
 	e.mu.Lock()
-	stepped := e.clock.learn(sent+trip/2, time.Duration(wallclock.UnixNano(time.Now())), c)
+	stepped := e.clock.guess(sent+trip/2, c)
+	if n.trips.usable(time.Duration(trip)) {
+		stepped += e.clock.learn(sent+trip/2, time.Duration(wallclock.UnixNano(time.Now())), c)
+	}
 	e.mu.Unlock()
 	if stepped != 0 {
 		n.log.Warn("the time by which keys expire was set to that of the other members", "by", stepped.Round(time.Millisecond))
@@ -163,7 +174,7 @@ func (n *Node) compareClocks(sent, answered replica.Time, c *kringv1.Clocks) {
 	n.toldSkew = skew
 }
 
-// trips decides whether the answer to a heartbeat may be used to compare clocks. The coordinator has read the clocks at
+// trips decides whether the answer to a heartbeat gives an exact time. The coordinator has read the clocks at
 // an unknown moment of the round trip, so a long one gives a wrong time. The first one also opens the connection, and is
 // never used.
 type trips struct {
@@ -185,19 +196,24 @@ func (t *trips) usable(trip time.Duration) bool {
 }
 
 const (
-	askTimeFor   = 2 * time.Second // after that, the node starts with its own wall clock
+	askTimeFor   = 2 * time.Second // after that, a guess suffices
 	askTimeEvery = 50 * time.Millisecond
 )
 
 // askTime gets the time from the coordinators before this node serves requests. Otherwise keys would expire by its own
 // wall clock, which may be wrong.
 func (n *Node) askTime(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeFor)
-	defer cancel()
-	last := pulse{at: time.Now()}
-	for n.heartbeat(ctx, n.pulse(&last)); n.engine.keptUnixNanos() == 0; n.heartbeat(ctx, n.pulse(&last)) {
-		if !backoff.Pause(ctx, askTimeEvery) {
+	began := time.Now()
+	last, warned := pulse{at: began}, began
+	for {
+		n.heartbeat(ctx, n.pulse(&last))
+		guessed := n.heard.Load() != nil && time.Since(began) >= askTimeFor
+		if guessed || n.engine.keptUnixNanos() != 0 || !backoff.Pause(ctx, askTimeEvery) {
 			return
+		}
+		if time.Since(warned) >= registerTells {
+			n.log.Warn("no coordinator answers a heartbeat in time; this node needs the cluster's clock before it serves")
+			warned = time.Now()
 		}
 	}
 }

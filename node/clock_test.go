@@ -110,6 +110,17 @@ func TestStartTakesTheTimeOfTheOthers(t *testing.T) {
 	require.Equal(t, hours, r.off(), "coordinators of an earlier version tell nothing")
 }
 
+func TestGuessCorrectsOnlyAWrongClockAtTheStart(t *testing.T) {
+	for wall, want := range map[time.Duration]time.Duration{hours: 0, -hours: 0, clockNear / 2: clockNear / 2} {
+		r := startClock(t, wall)
+		r.k.guess(r.at, &kringv1.Clocks{WallFrom: int64(r.at), WallTo: int64(r.at), Early: true})
+		require.Equal(t, want, r.off())
+		require.False(t, r.k.told, "a guess must not steer other nodes")
+		r.pass(time.Second, right, right)
+		require.Zero(t, r.k.guess(r.at, &kringv1.Clocks{WallFrom: 1, WallTo: 1}))
+	}
+}
+
 // TestLateClockRejoinsTheOthers: if only one machine was suspended, its kept time is behind that of the others. It is
 // corrected within seconds.
 func TestLateClockRejoinsTheOthers(t *testing.T) {
