@@ -58,8 +58,9 @@ type movingNode struct {
 
 // incomingMove is a copy that a node receives.
 type incomingMove struct {
-	told *kringv1.TransferProgress
-	rate meter
+	told   *kringv1.TransferProgress
+	rate   meter
+	active time.Time // when it was first reported, or last in transfer
 }
 
 // NewMoves returns Moves without moves.
@@ -121,7 +122,10 @@ func (n *movingNode) take(told []*kringv1.TransferProgress, now time.Time) {
 		id := ring.PartitionID(t.GetPartition())
 		known := n.incoming[id]
 		if known == nil || known.told.GetStartedUnixMillis() != t.GetStartedUnixMillis() {
-			known = &incomingMove{}
+			known = &incomingMove{active: now}
+		}
+		if t.GetPhase() != kringv1.TransferProgress_PHASE_WAITING {
+			known.active = now
 		}
 		known.told = t
 		known.rate.add(now, t.GetBytesDone())
@@ -172,12 +176,12 @@ func (m *Moves) load(now time.Time) (sum float64) {
 	return sum
 }
 
-// highest returns the highest need among the moves that nodes report. A joiner that is down or sidelined reports none. The
-// caller must hold mu.
+// highest returns the highest need among the moves that nodes report. A joiner that is down or sidelined reports none. A move
+// that keeps waiting for its sender has no need, because it could not use the rate of others. The caller must hold mu.
 func (m *Moves) highest(needs map[ring.PartitionID]need, now time.Time) (highest need) {
 	for _, n := range m.nodes {
-		for id := range n.incoming {
-			if now.Sub(n.at) <= moveForgets {
+		for id, move := range n.incoming {
+			if now.Sub(n.at) <= moveForgets && now.Sub(move.active) <= movingFor {
 				highest = max(highest, needs[id])
 			}
 		}

@@ -91,6 +91,31 @@ func TestRereplicationsDisplaceOtherMovesButNoBackups(t *testing.T) {
 	require.Equal(t, full/2, m.Limits(source).GetBytesPerSecond())
 }
 
+func TestWaitingRereplicationDisplacesNoMove(t *testing.T) {
+	table, source, _ := movesTable(t)
+	m, full, now := NewMoves(), movesSettings().GetNodeBytesPerSecond(), movesBegun
+	rateIn := func(phase kringv1.TransferProgress_Phase) uint64 {
+		now = now.Add(2 * movingFor)
+		m.Heard(movesBeat("n4", 0, 0, &kringv1.TransferProgress{Phase: phase}), now)
+		m.Look(table, viewOf(table, Healthy), movesSettings(), now)
+		return m.Limits(source).GetBytesPerSecond()
+	}
+	require.Equal(t, full/16, rateIn(kringv1.TransferProgress_PHASE_WAITING), "it is about to begin")
+	require.Equal(t, full, rateIn(kringv1.TransferProgress_PHASE_WAITING))
+	require.Equal(t, full/16, rateIn(kringv1.TransferProgress_PHASE_SNAPSHOT))
+}
+
+func TestChangeOfCopiesWaitsBesideOtherMoves(t *testing.T) {
+	table := &ring.Table{Settings: ring.Settings{Replicas: 2}, Partitions: []ring.Partition{
+		{ID: 0, InSync: []ring.Replica{copyOn("n1")}, Joining: []ring.Replica{copyOn("n3")}},
+		{ID: 1, InSync: []ring.Replica{copyOn("n1"), copyOn("n2")}, Joining: []ring.Replica{copyOn("n3")}},
+	}, Members: []ring.Member{{Node: "n3", Store: 1, State: ring.MemberUp}}}
+	l, op := &Remaining{Table: table}, &kringv1.Operation{Kind: kringv1.OperationKind_OPERATION_KIND_SET_REPLICATION}
+	require.Empty(t, l.waits(op, l.Of(op)))
+	l.Unopened = map[ring.PartitionID]string{0: "n1 has restarted"}
+	require.Equal(t, "waits: n1 has restarted", l.waits(op, l.Of(op)))
+}
+
 func TestMoveOfAnUnopenedPartitionWaits(t *testing.T) {
 	m, op := newMover(90), drainOf("n1")
 	for _, node := range []ring.NodeID{"n1", "n2", "n3"} {

@@ -69,7 +69,7 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 			p := &l.Table.Partitions[i]
 			switch missing, moving := l.missing(p), l.isMoving(p); {
 			case missing > 0 || moving:
-				l.add(&s, p.ID, max(missing, 1), max(missing, 1), moving)
+				l.add(&s, p.ID, max(missing, 1), max(missing, 1), moving && missing > 0) // any other move is no progress of op
 			case missing < 0:
 				s.Copies++ // to delete a copy moves no bytes
 			}
