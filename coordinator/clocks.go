@@ -34,6 +34,8 @@ func (h *heartbeats) clocks(t *ring.Table, now time.Time) *kringv1.Clocks {
 	}
 	if c.GetKeptFrom() != 0 {
 		out.KeptFrom, out.KeptTo = c.GetKeptFrom()+passed, c.GetKeptTo()+passed
+	} else if out.WallTo-out.WallFrom > int64(time.Second) {
+		out.Early = true // the first kept time binds all later nodes, so a further clock must break the tie
 	}
 	return out
 }

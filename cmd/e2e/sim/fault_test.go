@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -96,12 +97,14 @@ func (s *server) restart() {
 	}
 }
 
+// setClockWrong keeps to one machine at a time. If all nodes restart, two wrong clocks can decide the cluster's clock.
 func setClockWrong(c *cluster, begun func()) {
-	if !c.trueClocks {
-		lasting(anyRole, func(s *server) func() {
-			return raise(&s.clockAhead, int64(pick(c.world, -time.Hour, -3*time.Second, 3*time.Second, time.Hour)))
-		})(c, begun)
+	if c.trueClocks || slices.ContainsFunc(c.servers, func(s *server) bool { return s.clockAhead.Load() != 0 }) {
+		return
 	}
+	lasting(anyRole, func(s *server) func() {
+		return raise(&s.clockAhead, int64(pick(c.world, -time.Hour, -3*time.Second, 3*time.Second, time.Hour)))
+	})(c, begun)
 }
 
 func pauseProcess(c *cluster, begun func()) {

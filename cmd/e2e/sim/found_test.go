@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // This file has short scenarios for cases that random runs reach only rarely.
@@ -153,5 +154,22 @@ func TestWrongClockAtAStartExpiresNoKey(t *testing.T) {
 		s.start()
 		c.sleep(2 * noticeWithin)
 		audit()
+	})
+}
+
+func TestFirstNodeAloneDoesNotSetTheClock(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		nodes := c.of(identity.Node)
+		for _, s := range nodes {
+			s.kill()
+		}
+		c.later = append(c.later, raise(&nodes[0].clockAhead, int64(-time.Hour)))
+		for _, s := range nodes {
+			c.sleep(noticeWithin / 2)
+			s.start()
+		}
+		c.heal()
+		c.sleep(noticeWithin)
+		c.check(truth, !c.warns(concern.Clock), "all wall clocks are right, and differ from the cluster's clock")
 	})
 }

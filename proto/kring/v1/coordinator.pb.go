@@ -1122,7 +1122,7 @@ type Clocks struct {
 	WallTo        int64                  `protobuf:"varint,2,opt,name=wall_to,json=wallTo,proto3" json:"wall_to,omitempty"`
 	KeptFrom      int64                  `protobuf:"varint,3,opt,name=kept_from,json=keptFrom,proto3" json:"kept_from,omitempty"` // HeartbeatRequest.kept_unix_nanos of the nodes; 0: no node has told one
 	KeptTo        int64                  `protobuf:"varint,4,opt,name=kept_to,json=keptTo,proto3" json:"kept_to,omitempty"`
-	Early         bool                   `protobuf:"varint,5,opt,name=early,proto3" json:"early,omitempty"` // the coordinator has not led for long enough to have heard every node
+	Early         bool                   `protobuf:"varint,5,opt,name=early,proto3" json:"early,omitempty"` // only a guess: the leader is too new to have heard every node, or no node keeps a time and the wall clocks are tied
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
