@@ -116,6 +116,20 @@ func TestChangeOfCopiesWaitsBesideOtherMoves(t *testing.T) {
 	require.Equal(t, "waits: n1 has restarted", l.waits(op, l.Of(op)))
 }
 
+// With groups, an operation ends only when the whole plan rests.
+func TestJoinNamesTheDeadNodeOfAnotherGroup(t *testing.T) {
+	table := &ring.Table{Settings: ring.Settings{GroupSize: 3}, Members: []ring.Member{
+		{Node: "n1", Store: 1, State: ring.MemberDown}, {Node: "n2", Store: 1, State: ring.MemberUp},
+	}}
+	l := &Remaining{Table: table, View: View{"n1": {Health: Failed}, "n2": {Health: Healthy}}, settled: true, busy: true}
+	op := &kringv1.Operation{Kind: kringv1.OperationKind_OPERATION_KIND_JOIN, NodeId: "n2"}
+	require.False(t, l.Done(op))
+	require.Contains(t, l.waits(op, l.Of(op)), "n1 is down")
+	l.busy = false
+	require.True(t, l.Done(op))
+	require.Empty(t, l.waits(op, l.Of(op)))
+}
+
 func TestMoveOfAnUnopenedPartitionWaits(t *testing.T) {
 	m, op := newMover(90), drainOf("n1")
 	for _, node := range []ring.NodeID{"n1", "n2", "n3"} {

@@ -269,6 +269,8 @@ func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
 	}
 	if why == "" && s.Copies > 0 {
 		why = cmp.Or(l.pausedBy(op), l.obstacle(op))
+	} else if why == "" && l.hasSideMoves(op) {
+		why = l.hindrance()
 	}
 	if why == "" {
 		return ""

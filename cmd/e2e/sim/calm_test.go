@@ -8,16 +8,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/ring/concern"
 )
 
-// calmOperations run without faults, so that their predictions must hold.
+// calmOperations run without random faults, so that their predictions must hold.
 func calmOperations() acts {
 	return acts{"operation", map[string]act{
 		"predicted-drain": predictedDrain, "damage-stray-copy": damageStrayCopy, "outrun-move": outrunMove, "repair-beside-move": repairBesideMove,
-		"small-disk-move": smallDiskMove,
+		"small-disk-move": smallDiskMove, "beside-dead-node": besideDeadNode, "wrong-time-server": wrongTimeServer,
 	}}
 }
 
@@ -110,4 +111,36 @@ func damageStrayCopy(c *cluster, begun func()) {
 	c.damage(s, ".sst", begun)
 	c.heal()
 	c.undrain(s)
+}
+
+// besideDeadNode keeps a node dead for longer than any storm does. Each operation must end, or name what it waits for.
+func besideDeadNode(c *cluster, begun func()) {
+	begun()
+	c.growTo(5) // with fewer nodes, the cluster refuses some commands
+	s, release := c.take(identity.Node)
+	defer release()
+	c.say("  of %s", s)
+	powerOn := s.cutPower()
+	for range 2 {
+		nodeOperations().try(c, "join", "replace", "weight", "zone", "replicas", "groups")
+	}
+	c.sleep(2 * noticeWithin)
+	c.await("each operation ends, or names what it waits for", ofDocument(c, api.OperationsPath, func(d *api.Operations) (any, bool) {
+		silent := slices.DeleteFunc(d.Operations, func(o api.Operation) bool { return o.Ended != nil || o.Message != "" })
+		return silent, len(silent) > 0
+	}).err)
+	powerOn()
+	s.restart()
+}
+
+// wrongTimeServer makes all wall clocks wrong for a moment. No key may expire for that.
+func wrongTimeServer(c *cluster, begun func()) {
+	if c.trueClocks {
+		return
+	}
+	begun()
+	for _, s := range c.servers {
+		c.later = append(c.later, raise(&s.clockAhead, int64(time.Hour)))
+	}
+	c.last()
 }

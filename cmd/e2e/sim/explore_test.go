@@ -75,10 +75,10 @@ func (w *world) explore() {
 		c.storm(p)
 	}
 	auditBackups() // backups would take a part of the rate of the next moves
-	auditTTLs()
 	calmOperations().try(c, calmOperations().some(w, 50)...)
 	c.heal()
 	load.audit()
+	auditTTLs()
 	c.awaitCleanUp()
 	c.compareCopies()
 	kept.audit(c)

@@ -51,7 +51,7 @@ func (c *cluster) beginSlowMove(places uint32, begun func()) *api.Partition {
 	s := c.server(p.InSync[slices.IndexFunc(p.InSync, func(r api.Replica) bool { return r != p.Primary })].Node)
 	c.later, c.causes = append(c.later, func() { c.limit(64<<20, 8) }), c.causes+1
 	c.replace(s)
-	moved := false
+	moved, began := false, time.Now()
 	c.await("the hot partition moves", func() error {
 		if moved = c.hasNewCopy(&p) == nil; moved {
 			return nil
@@ -59,6 +59,8 @@ func (c *cluster) beginSlowMove(places uint32, begun func()) *api.Partition {
 		return c.findTransfer(func(t *api.Transfer) bool { return t.Partition == p.ID && t.Phase == "snapshot" && t.BytesDone > 0 })
 	})
 	if moved {
+		const atLimit = time.Second * hotKeys * hotValueBytes / lowestRate
+		c.check(cost, time.Since(began) > atLimit/4, "a copy that needs %v at the rate limit has moved in %v", atLimit, time.Since(began))
 		return nil
 	}
 	begun()
