@@ -92,7 +92,7 @@ func (c *Coordinator) checkCopy(t *ring.Table, m *kringv1.Member) error {
 		return nil
 	}
 	other, runs := c.cfg.Gossip.Elsewhere(gossip.RoleNode, m.GetNodeId(), m.GetAddress())
-	if !runs {
+	if !runs || other.GRPCAddress != known.Address { // only the registered process is known to have the same data
 		return c.beats.checkMoved(known, time.Now())
 	}
 	return kverr.Newf(kverr.WrongStore, "node %s already runs at %s with the same data: this directory is a copy; start this node with an "+

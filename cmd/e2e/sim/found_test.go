@@ -145,9 +145,7 @@ func TestCoordinatorStopsBesideADeadOne(t *testing.T) {
 func TestWrongClockAtAStartExpiresNoKey(t *testing.T) {
 	play(t, 1, func(c *cluster) {
 		audit, s := c.writeLongTTLs(), c.server("n1")
-		c.insist(words("replicas 1 --min-insync 1 --yes")) // so it stays a primary
-		c.heal()
-		c.causes += 3
+		c.keepOneCopy() // so it stays a primary
 		s.kill()
 		defer raise(&s.clockAhead, int64(time.Hour))()
 		defer c.network.Slow(s.ip, 300*time.Millisecond)()
@@ -172,4 +170,27 @@ func TestFirstNodeAloneDoesNotSetTheClock(t *testing.T) {
 		c.sleep(noticeWithin)
 		c.check(truth, !c.warns(concern.Clock), "all wall clocks are right, and differ from the cluster's clock")
 	})
+}
+
+// The node has the only copies of its partitions, so its twin cannot take its place.
+func TestMovedNodeIsNoCopyOfItsEmptyTwin(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		s, leader := c.server("n1"), c.server("c1")
+		c.keepOneCopy()
+		leader.kill()
+		s.kill()
+		s.machine = &machine{ip: c.newAddress()}
+		twin := s.newTwin()
+		defer twin.kill()
+		twin.start()
+		s.start()
+		leader.start()
+		c.sleep(noticeWithin)
+	})
+}
+
+func (c *cluster) keepOneCopy() {
+	c.insist(words("replicas 1 --min-insync 1 --yes"))
+	c.heal()
+	c.causes += 3
 }
