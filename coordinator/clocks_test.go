@@ -55,7 +55,7 @@ func TestClocksAreThoseOfMost(t *testing.T) {
 		} else {
 			require.Zero(t, got.GetKeptFrom(), name)
 		}
-		require.False(t, got.GetEarly(), name)
+		require.Equal(t, c.from != c.to, got.GetEarly(), "%s: a tie gives only a guess", name)
 		v, all := h.view(table, gossipAlive, after(1000)), true
 		for i := range table.Members {
 			all = all && v.MayBePrimary(&table.Members[i])
