@@ -69,23 +69,21 @@ func itemsOf(c *ring.TableChange) int {
 	return 1 + len(c.Members) + len(c.RemovedMembers) + len(c.Partitions)
 }
 
-// since returns the changes from version from to the newest partition map. If the history does not reach back to from,
-// ok is false and the whole map must be sent. from may lie inside a stored change. This is safe: changes contain whole
-// members and partitions, so naming one too many does no harm. mu must be held.
+// since returns the changes from version from to the newest partition map. If no stored change begins at from, ok is false and the
+// whole map must be sent. Another coordinator may have sent a version that lies inside a change. That change would omit
+// a member that has failed before from and returned after it. mu must be held.
 func (f *mapFeed) since(from uint64) (change ring.TableChange, ok bool) {
-	if len(f.history) == 0 || from < f.history[0].From || from > f.history[len(f.history)-1].To {
+	first, found := slices.BinarySearchFunc(f.history, from, func(c ring.TableChange, v uint64) int { return cmp.Compare(c.From, v) })
+	if !found {
 		return ring.TableChange{}, false
 	}
-	first, _ := slices.BinarySearchFunc(f.history, from+1, func(c ring.TableChange, v uint64) int { return cmp.Compare(c.To, v) })
 	return merge(from, f.current.Load().Version, f.history[first:]), true
 }
 
 // merge combines consecutive changes into one.
 func merge(from, to uint64, changes []ring.TableChange) ring.TableChange {
 	if len(changes) == 1 {
-		c := changes[0]
-		c.From = from
-		return c
+		return changes[0]
 	}
 	members := map[ring.NodeID]*ring.Member{} // nil: removed
 	partitions := map[ring.PartitionID]ring.Partition{}

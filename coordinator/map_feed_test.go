@@ -23,12 +23,12 @@ func TestMapFeedMergesWhatAWatcherMissed(t *testing.T) {
 			for range 1 + r.IntN(3) {
 				s.Index++
 				s.State.Apply(s.Index, statetest.RandomCommand(r, s.State.Table)) // refused commands belong to the mix
-				seen = append(seen, s.State.Published())
 			}
 			if s.State.Table.Version == f.table().Version {
 				continue
 			}
-			f.publish(s.State.Table)
+			f.publish(s.State.Published())
+			seen = append(seen, f.table())
 			old := seen[r.IntN(len(seen))]
 			if old.Version == f.table().Version {
 				continue
@@ -40,6 +40,19 @@ func TestMapFeedMergesWhatAWatcherMissed(t *testing.T) {
 			require.Equal(t, f.table(), got)
 		}
 	}
+}
+
+// A coordinator that catches up publishes a failure and the return as one empty change.
+func TestMapFeedContinuesOnlyItsOwnVersions(t *testing.T) {
+	f, up := newMapFeed(), ring.Member{Node: "n1", State: ring.MemberUp}
+	before := new(ring.Table).WithMember(1, up)
+	between := before.WithMember(2, ring.Member{Node: "n1", State: ring.MemberDown})
+	f.publish(before)
+	f.publish(between.WithMember(3, up))
+	_, ok := f.since(between.Version)
+	require.False(t, ok, "the watcher would keep n1 down")
+	_, ok = f.since(before.Version)
+	require.True(t, ok)
 }
 
 func TestMapFeedForgets(t *testing.T) {

@@ -65,6 +65,7 @@ type cluster struct {
 	readOnly   promise
 	claims     map[string]claim // what commands have promised, by setting
 	eventsLost bool             // the coordinators were restored
+	setBack    bool             // all disks were, so versions repeat
 	held       bool             // a standby that may have stopped before a loss of its source
 	operators  int              // that run a command now
 	recovering bool             // a recovery keeps them from further ones

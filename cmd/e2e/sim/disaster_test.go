@@ -242,6 +242,7 @@ func (p *protection) setDisksBack(c *cluster, begun func()) {
 		s.kill()
 		s.dir, s.files = dirs[s], files[s]
 	}
+	c.setBack = true
 	c.last()
 	for _, s := range c.servers {
 		s.start()

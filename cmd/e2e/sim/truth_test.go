@@ -103,6 +103,7 @@ type observer struct {
 	stuck       map[uint64]time.Time  // since when each operation has waited with a remaining time
 	stands      map[uint64]standing
 	epochs      epochs
+	lastMap     api.Ring
 }
 
 func (c *cluster) observe() {
@@ -139,6 +140,9 @@ func (o *observer) look() {
 			client.JSON(ctx, api.ClusterPath, nil, &v.cluster), client.JSON(ctx, api.OperationsPath, nil, &v.operations))
 	})
 	o.epochs.note(o.cluster, &v.ring)
+	o.check(truth, v.ring.TableVersion != o.lastMap.TableVersion || slices.Equal(v.ring.Members, o.lastMap.Members) || o.setBack,
+		"two partition maps of version %d have different members: %v and %v", v.ring.TableVersion, v.ring.Members, o.lastMap.Members)
+	o.lastMap = v.ring
 	var leader *server
 	if i := slices.IndexFunc(v.members.Coordinators, func(c api.Coordinator) bool { return c.Leader }); i >= 0 && err == nil {
 		leader = o.server(v.members.Coordinators[i].ID)
