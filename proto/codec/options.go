@@ -49,6 +49,7 @@ const (
 // ServerOptions returns the options for every gRPC server of Kring. Options given after them take precedence.
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
+		grpc.ConnectionTimeout(connectTimeout + time.Second), // a server cannot stop during a handshake, and gRPC would allow two minutes
 		grpc.ForceServerCodecV2(Codec()),
 		experimental.BufferPool(buffers),
 		grpc.MaxRecvMsgSize(MaxMessageBytes),

@@ -3,7 +3,9 @@
 package sim
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -13,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -193,4 +196,23 @@ func (c *cluster) keepOneCopy() {
 	c.insist(words("replicas 1 --min-insync 1 --yes"))
 	c.heal()
 	c.causes += 3
+}
+
+// A client has lost its power between its connection and its first byte.
+func TestMembersStopBesideASilentConnection(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		for id, ports := range map[string][]uint16{
+			"c1": {grpcPort, raftPort, gossipPort}, "n1": {grpcPort, metricsPort}, "g1": {httpPort, redisPort},
+		} {
+			s := c.server(id)
+			for _, port := range ports {
+				need(ask(c.world, func(ctx context.Context) (net.Conn, error) { return system.Dial(ctx, s.address(port)) }))
+			}
+			c.sleep(time.Second / 10)
+			s.stop()
+			s.start()
+			c.causes++
+			c.heal()
+		}
+	})
 }
