@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/gateway/api"
 )
 
 // recoveries lose nothing that was acknowledged. Each follows the steps of docs/operations.md or docs/troubleshooting.md.
@@ -202,6 +203,11 @@ func (c *cluster) loseCoordinators(begun func(), fromBackup bool) {
 		c.insist(words("coordinator add %s", next.id))
 	}
 	c.updateJoin()
+	restoring := first.trouble() // until all nodes have answered, the coordinators send no partition map
+	c.later = append(c.later, c.beside(func() {
+		defer restoring()
+		c.await("the restore ends", ofDocument(c, api.ClusterPath, func(d *api.Cluster) (any, bool) { return d.WaitingFor, !d.Formed }).err)
+	}))
 	// The table in docs/troubleshooting.md lists what is lost.
 	c.eventsLost = true
 	maps.DeleteFunc(c.claims, func(name string, _ claim) bool {
