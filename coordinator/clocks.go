@@ -13,9 +13,14 @@ import (
 // thousands of heartbeats a second, and each comparison sorts all clocks.
 const clocksEvery = 100 * time.Millisecond
 
+// outvotingClocks is the least number of clocks whose median ignores a wrong one. A comparison of fewer is never reused, because it
+// may lack the node that asks.
+const outvotingClocks = 3
+
 // comparison holds the members' clocks at one moment of this process's monotonic clock.
 type comparison struct {
-	at     time.Time // zero: no comparison yet
+	at     time.Time
+	walls  int // how many wall clocks it has; 0: no comparison yet
 	clocks kringv1.Clocks
 }
 
@@ -25,7 +30,7 @@ type comparison struct {
 func (h *heartbeats) clocks(t *ring.Table, now time.Time) *kringv1.Clocks {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if age := now.Sub(h.compared.at); h.compared.at.IsZero() || age < 0 || age >= clocksEvery {
+	if age := now.Sub(h.compared.at); h.compared.walls < outvotingClocks || age < 0 || age >= clocksEvery {
 		h.compare(t, now)
 	}
 	c, passed := &h.compared.clocks, int64(now.Sub(h.compared.at))
@@ -62,7 +67,7 @@ func (h *heartbeats) compare(t *ring.Table, now time.Time) {
 			kept = append(kept, b.kept+int64(now.Sub(b.at)))
 		}
 	}
-	h.compared.at = now
+	h.compared.at, h.compared.walls = now, len(wall)
 	c := &h.compared.clocks
 	c.WallFrom, c.WallTo = middle(wall)
 	c.KeptFrom, c.KeptTo = middle(kept)

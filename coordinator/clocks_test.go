@@ -78,3 +78,14 @@ func TestClocksAreEarlyAfterAnElection(t *testing.T) {
 	require.True(t, h.clocks(new(ring.Table), after(100)).GetEarly())
 	require.False(t, h.clocks(new(ring.Table), after(1000)).GetEarly())
 }
+
+func TestLeadersClockAloneIsNoAnswer(t *testing.T) {
+	h, b := listener(), beatOf(1, 1)
+	table := &ring.Table{Members: []ring.Member{{Node: ring.NodeID(b.GetId()), Store: ring.StoreID(b.GetStoreId()), Boot: 1}}}
+	h.wall(table, after(1000))
+	b.UnixNanos = after(1010).Add(-time.Hour).UnixNano()
+	require.NoError(t, h.heard(b, after(1010)))
+	got := h.clocks(table, after(1010))
+	require.Equal(t, b.GetUnixNanos(), got.GetWallFrom())
+	require.True(t, got.GetEarly())
+}
