@@ -165,7 +165,7 @@ func (o *observer) look() {
 		return
 	}
 	o.checkNodes(v, client, within)
-	o.checkHealth(v, gateway, within)
+	o.checkHealth(v, gateway, noticeWithin+time.Since(asked))
 }
 
 func (o *observer) checkNodes(v *view, client *rest.Client, within time.Duration) {
@@ -221,8 +221,10 @@ func (o *observer) checkHealth(v *view, gateway *server, within time.Duration) {
 	if v.cluster.TableVersion == v.ring.TableVersion && offline > 0 {
 		o.check(truth, v.cluster.Health == api.HealthPartial, "the cluster is %s, and %d partitions have no live copy", v.cluster.Health, offline)
 	}
-	before, allCalm := o.readOnly, !slices.ContainsFunc(o.servers, func(s *server) bool { return !s.calmFor(within) })
+	before, asked := o.readOnly, time.Now()
 	status := o.writable(gateway)
+	within += time.Since(asked) // a fault may have begun before the answer
+	allCalm := !slices.ContainsFunc(o.servers, func(s *server) bool { return !s.calmFor(within) })
 	switch {
 	case status == 0 || before != o.readOnly || before.since.IsZero():
 	case before.holds:
