@@ -20,13 +20,13 @@ func askWayBack(ctx context.Context, c *rest.Client, offline *api.Offline) (stri
 	if err != nil {
 		return "", err
 	}
-	return wayBack(cluster, members.Nodes, offline), nil
+	return wayBack(cluster, members.Nodes, offline, time.Now()), nil
 }
 
 // wayBack returns how an operator gets the keys back that a recovery of offline partitions drops. No backup completes while a partition
 // is offline. So each time in that outage selects the last moment before the loss. The clock of this machine may be wrong, so it
 // takes the latest time that the cluster has named.
-func wayBack(c *api.Cluster, nodes []api.Node, offline *api.Offline) string {
+func wayBack(c *api.Cluster, nodes []api.Node, offline *api.Offline, now time.Time) string {
 	if c.Standby != nil {
 		return "the applier of this standby loads the missing keys again"
 	}
@@ -36,7 +36,11 @@ func wayBack(c *api.Cluster, nodes []api.Node, offline *api.Offline) string {
 	}
 	for i := range nodes { // a partition on a replaced disk names only its last change
 		if r := nodes[i].Report; r != nil {
-			at = archive.Latest(at, archive.Latest(r.StateSince, r.Started))
+			for _, t := range []time.Time{r.StateSince, r.Started} {
+				if t.Before(now.Add(time.Minute)) { // a later time comes from a wall clock that was wrong
+					at = archive.Latest(at, t)
+				}
+			}
 		}
 	}
 	location, intro := "TARGET", "if you have a backup in TARGET, this brings the missing keys back"

@@ -241,8 +241,8 @@ func TestWayBackNamesATimeInTheOutage(t *testing.T) {
 	at := func(second int) time.Time { return time.Date(2026, 11, 22, 10, 0, second, 0, time.UTC) }
 	offline := &api.Offline{Partitions: []api.OfflinePartition{{Since: at(1)}, {Since: at(9)}}}
 	c := &api.Cluster{Backups: &api.Backups{Streams: []api.Stream{{Target: "/old", Saved: at(2)}, {Target: "/my backups", Saved: at(5)}}}}
-	require.Contains(t, wayBack(c, nil, offline), "\nkring restore '/my backups' --merge --at 2026-11-22T10:00:09.000Z\n")
-	replaced := []api.Node{{Report: &api.Report{Started: at(20)}}}
-	require.Contains(t, wayBack(new(api.Cluster), replaced, offline), "\nkring restore TARGET --merge --at 2026-11-22T10:00:20.000Z\n")
-	require.NotContains(t, wayBack(&api.Cluster{Standby: new(api.Standby)}, nil, offline), "kring restore")
+	require.Contains(t, wayBack(c, nil, offline, at(30)), "\nkring restore '/my backups' --merge --at 2026-11-22T10:00:09.000Z\n")
+	replaced := []api.Node{{Report: &api.Report{Started: at(20)}}, {Report: &api.Report{Started: at(3600)}}} // the second one had a wrong clock
+	require.Contains(t, wayBack(new(api.Cluster), replaced, offline, at(30)), "\nkring restore TARGET --merge --at 2026-11-22T10:00:20.000Z\n")
+	require.NotContains(t, wayBack(&api.Cluster{Standby: new(api.Standby)}, nil, offline, at(30)), "kring restore")
 }
