@@ -201,19 +201,16 @@ const (
 )
 
 // askTime gets the time from the coordinators before this node serves requests. Otherwise keys would expire by its own
-// wall clock, which may be wrong.
-func (n *Node) askTime(ctx context.Context) {
+// wall clock, which may be wrong. It returns false if the coordinators have accepted no heartbeat for some time.
+func (n *Node) askTime(ctx context.Context) bool {
 	began := time.Now()
-	last, warned := pulse{at: began}, began
-	for {
+	for last := (pulse{at: began}); time.Since(began) < askTimeFor+registerAgain; {
 		n.heartbeat(ctx, n.pulse(&last))
 		guessed := n.heard.Load() != nil && time.Since(began) >= askTimeFor
 		if guessed || n.engine.keptUnixNanos() != 0 || !backoff.Pause(ctx, askTimeEvery) {
-			return
-		}
-		if time.Since(warned) >= registerTells {
-			n.log.Warn("no coordinator answers a heartbeat in time; this node needs the cluster's clock before it serves")
-			warned = time.Now()
+			return true
 		}
 	}
+	n.log.Warn("no coordinator accepts a heartbeat in time; this node needs the cluster's clock before it serves")
+	return false
 }

@@ -19,10 +19,11 @@ import (
 
 // takePart registers this node. Then it sends heartbeats and follows the partition map until ctx ends.
 func (n *Node) takePart(ctx context.Context) error {
-	if err := n.register(ctx); err != nil {
-		return err
+	for hasTime := false; !hasTime; hasTime = n.askTime(ctx) { // the coordinators refuse heartbeats if the registration no longer holds
+		if err := n.register(ctx); err != nil {
+			return err
+		}
 	}
-	n.askTime(ctx)
 	cachedRing, err := client.NewCachedRing(client.CachedRingConfig{
 		Coordinators: n.coordinators, ClusterID: n.clusterID(), Logger: n.log,
 	})

@@ -216,3 +216,25 @@ func TestMembersStopBesideASilentConnection(t *testing.T) {
 		}
 	})
 }
+
+// The coordinators refuse all heartbeats of the node, so it never gets the cluster's clock.
+func TestNodeThatIsRemovedAtItsStartEnds(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		s := c.add(identity.Node)
+		s.leaves = true
+		mend := c.network.Slow(s.ip, 200*time.Millisecond)
+		s.start()
+		for need(c.node(s.id)) == nil {
+			c.sleep(10 * time.Millisecond)
+		}
+		c.sleep(205 * time.Millisecond) // the answer to the registration has arrived, and that to the first heartbeat has not
+		rejoin := c.network.Isolate(s.ip)
+		c.insist(words("remove %s --yes --wait", s.id))
+		c.sleep(time.Second)
+		mend()
+		rejoin()
+		c.sleep(3 * noticeWithin)
+		c.check(progress, s.run == nil, "%s is removed, and keeps running", s)
+		c.retire(s)
+	})
+}
