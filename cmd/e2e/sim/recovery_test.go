@@ -5,6 +5,7 @@ package sim
 import (
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -55,6 +56,9 @@ func (c *cluster) restartTogether(servers []*server) {
 // the remembered address of a gateway leads to the others.
 func newAddresses(c *cluster, begun func()) {
 	defer c.alone()()
+	if slices.ContainsFunc(c.of(identity.Coordinator), (*server).isStranger) {
+		return
+	}
 	defer c.hold(c.of(anyRole...)...)()
 	begun()
 	servers := c.of(withDisk...)
@@ -77,6 +81,16 @@ func newAddresses(c *cluster, begun func()) {
 			s.start()
 		}
 	}
+}
+
+// isStranger reports whether a coordinator has only just been restored, and has met no node or gateway in gossip. Those call it every 5 s.
+func (s *server) isStranger() bool {
+	c := s.cluster
+	remembered, err := os.ReadFile(filepath.Join(s.dir, "gossip-addresses"))
+	met := err == nil && slices.ContainsFunc(c.of(identity.Node, identity.Gateway), func(other *server) bool {
+		return slices.Contains(strings.Fields(string(remembered)), other.address(gossipPort))
+	})
+	return !met && c.eventsLost && !s.calmFor(noticeWithin)
 }
 
 func newDisk(c *cluster, begun func()) {
