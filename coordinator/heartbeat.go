@@ -132,6 +132,7 @@ func (h *heartbeats) follow() {
 	h.following = nil
 	clear(h.gateways)
 	clear(h.reached)
+	clear(h.arrivals)
 }
 
 // check refuses a heartbeat if its sender is not the newest start of the node in the partition map.

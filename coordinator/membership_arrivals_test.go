@@ -39,3 +39,14 @@ func TestAStartingNodeIsNeverDown(t *testing.T) {
 		})
 	}
 }
+
+// The leader has lost its majority during a registration, and is elected again. The node has died meanwhile.
+func TestArrivalEndsWithTheLeadership(t *testing.T) {
+	table, h := statetest.Formed(t).State.Table, listener()
+	h.expect(arrivalOf(table.Member("n1")), after(0))
+	h.follow()
+	h.listen(after(1000))
+	require.Equal(t, plan.Suspect, h.view(table, gossipAlive, after(1000))["n1"].Health)
+	beats(t, h, 1000, 5000, nil, 2, 3, 4)
+	require.Equal(t, plan.Failed, h.view(table, gossipAlive, after(5000))["n1"].Health)
+}
