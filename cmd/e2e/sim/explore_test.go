@@ -19,7 +19,9 @@ type acts struct {
 }
 
 func actNames() (names []string) {
-	for _, a := range []acts{faultActs(), nodeOperations(), settingOperations(), recoveries(), calmOperations(), disasters(nil), switches(nil)} {
+	for _, a := range []acts{
+		faultActs(), aimedFaults(nil), nodeOperations(), settingOperations(), recoveries(), calmOperations(), disasters(nil), switches(nil),
+	} {
 		for name := range a.all {
 			names = append(names, a.kind+" "+name)
 		}
@@ -77,6 +79,9 @@ func (w *world) explore() {
 	auditBackups() // backups would take a part of the rate of the next moves
 	calmOperations().try(c, calmOperations().some(w, 50)...)
 	c.heal()
+	if aimed := aimedFaults(kept); aimed.try(c, aimed.some(w, 50)...) {
+		c.heal()
+	}
 	load.audit()
 	auditTTLs()
 	c.awaitCleanUp()

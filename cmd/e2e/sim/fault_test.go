@@ -160,25 +160,30 @@ func cutLink(c *cluster, begun func()) {
 // cutZone splits the network in two. Without zones, each machine is on a random side.
 func cutZone(c *cluster, begun func()) {
 	begun()
-	zone, inside := pick(c.world, c.servers...).zone, map[*server]bool{}
+	zone := pick(c.world, c.servers...).zone
+	defer c.split(func(s *server) bool { return s.zone == zone && (zone != "" || c.chance(35)) })()
+	c.last()
+}
+
+// split cuts all links between the machines inside and the others, until mend is called.
+func (c *cluster) split(isInside func(*server) bool) (mend func()) {
+	inside := slices.DeleteFunc(slices.Clone(c.servers), func(s *server) bool { return !isInside(s) })
+	var ends []func()
 	for _, s := range c.servers {
-		inside[s] = s.zone == zone && (zone != "" || c.chance(35))
-		defer s.trouble()() //nolint:gocritic // until the fault ends
-	}
-	var names []*server
-	for _, s := range c.servers {
+		ends = append(ends, s.trouble())
 		for _, other := range c.servers {
-			if inside[s] != inside[other] {
-				defer c.network.Cut(s.ip, other.ip)() //nolint:gocritic // until the fault ends
+			if slices.Contains(inside, s) != slices.Contains(inside, other) {
+				ends = append(ends, c.network.Cut(s.ip, other.ip))
 			}
 		}
-		if inside[s] {
-			names = append(names, s)
+	}
+	c.say("  around %v", inside)
+	return func() {
+		c.say("  the cut around %v ends", inside)
+		for _, end := range ends {
+			end()
 		}
 	}
-	c.say("  around %v", names)
-	c.last()
-	c.say("  the cut around %v ends", names)
 }
 
 // mayLoseData reports whether one disk may lose data now. Each acknowledged write is then on another disk too.

@@ -23,11 +23,16 @@ import (
 
 // play runs a scenario in a small cluster. The cluster must heal afterwards, and have all its keys.
 func play(t *testing.T, coordinators int, scenario func(*cluster)) {
+	small := shape{Coordinators: coordinators, Nodes: 4, Gateways: 1, Partitions: 8, Replicas: 3, MinInSync: 2}
+	playIn(t, small, func(c *cluster, _ *ledger) { scenario(c) })
+}
+
+func playIn(t *testing.T, s shape, scenario func(*cluster, *ledger)) {
 	o, err := simulate(t, 1, func(w *world) {
-		c := w.newCluster("", shape{Coordinators: coordinators, Nodes: 4, Gateways: 1, Partitions: 8, Replicas: 3, MinInSync: 2})
+		c := w.newCluster("", s)
 		kept := c.newLedger()
 		c.causes += 3
-		scenario(c)
+		scenario(c, kept)
 		c.heal()
 		kept.audit(c)
 	})
