@@ -84,6 +84,7 @@ func (w *world) explore() {
 	}
 	load.audit()
 	auditTTLs()
+	c.awaitPlacement()
 	c.awaitCleanUp()
 	c.compareCopies()
 	kept.audit(c)

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -31,6 +32,33 @@ func (c *cluster) checkStores() {
 			s.store = n.Store
 		}
 	}
+}
+
+// awaitPlacement waits until each partition spans as many zones as it can, and each node with a share has copies.
+func (c *cluster) awaitPlacement() {
+	c.await("the copies follow zones and weights", ofDocument(c, api.RingPath, func(table *api.Ring) (any, bool) {
+		zoneOf, zones, weights := map[string]string{}, map[string]bool{}, uint32(0)
+		for _, m := range table.Members {
+			zoneOf[m.Node] = cmp.Or(m.Zone, m.Node)
+			zones[zoneOf[m.Node]], weights = true, weights+m.Weight
+		}
+		holds := map[string]bool{}
+		for i := range table.Partitions {
+			spans := map[string]bool{}
+			for _, r := range table.Partitions[i].InSync {
+				spans[zoneOf[r.Node]], holds[r.Node] = true, true
+			}
+			if len(spans) < min(len(zones), c.replicas) {
+				return fmt.Sprintf("partition %d is in %v, of %v", i, spans, zoneOf), true
+			}
+		}
+		for _, m := range table.Members {
+			if !holds[m.Node] && c.shape.Partitions*m.Weight >= weights {
+				return m.Node + " has no copy", true
+			}
+		}
+		return nil, false
+	}).err)
 }
 
 // awaitCleanUp waits until the nodes have released all that transactions and moves have left. No client may write.
