@@ -113,7 +113,8 @@ func (l *list) addReported(name string, m *Member) {
 	}
 	if m.Ahead.Abs() > maxAhead {
 		side := map[bool]string{true: "ahead of", false: "behind"}[m.Ahead > 0]
-		l.add(name, concern.New(concern.Clock, "synchronise its clock", "has a clock that is %s %s the others", m.Ahead.Abs().Round(time.Second), side))
+		l.add(name, concern.New(concern.Clock, "synchronise its clock",
+			"has a clock that is %s %s the cluster's clock", m.Ahead.Abs().Round(time.Second), side))
 	}
 }
 
