@@ -54,18 +54,16 @@ func conclude(t *testing.T, name string, reports []*faults.Report) {
 // firstKinds begin every run, so that transactions always meet a kill, a move and cut links.
 var firstKinds = []faults.Kind{faults.KillNode, faults.MovedCopies, faults.CutBoth}
 
-// TestFaults is the short form of the fault suite. It runs as many kinds of faults as fit into 100 s. The seed is
-// fixed, so that no run passes or fails by the faults that it draws. -seed and `make soak` select others.
+// TestFaults injects each fault once that the simulation of clusters lacks or only imitates: signals, real links and real disks. The seed
+// is fixed. -seed and `make soak` select others.
 func TestFaults(t *testing.T) {
 	skipIfShort(t)
-	chosen := kinds(slices.DeleteFunc(faults.Kinds(), func(k faults.Kind) bool {
-		_, illness := breakage.Illnesses[k]
-		long := k == faults.PauseLong || k == faults.KillDuringRepair || k == faults.RollingRestart || k == faults.FlipEverywhere
-		return illness || long
+	chosen := kinds(slices.Concat(firstKinds, []faults.Kind{
+		faults.PauseShort, faults.PauseLease, faults.CutOff, faults.DiskFull, faults.CopiedDirectory, faults.CopiedMember, faults.StuckLog,
 	})...)
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 128}, possible(t, chosen))
 	c := b.config(seeded.One(t, 1))
-	c.Duration = 100 * time.Second
+	c.Faults = max(len(chosen), 10)   // with fewer, the run may be void
 	c.RecoverWithin = 3 * time.Minute // on a busy machine
 	c.Plan = faults.Plan{HoldLeast: time.Second, HoldMost: 3 * time.Second, NoCoordinators: 5 * time.Second, Pause: 500 * time.Millisecond}
 	c.Plan.Kinds, c.Plan.First = chosen, firstKinds
