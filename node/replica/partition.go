@@ -81,6 +81,7 @@ type partition struct {
 	waits       []wait
 	asked       *asked   // nil: no change was requested in this epoch
 	closing     *closing // nil: no handover is in progress
+	nextAside   Time     // a sidelined node begins no handover before this
 	held        []held   // to be processed again when p changes
 	tells       bool     // this node has requested the current configuration and has to report it to the primary
 	blocked     string   // why requests are refused although the partition is open; empty: they are not

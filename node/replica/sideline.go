@@ -125,16 +125,20 @@ func (c *Core) swamped(p *partition) bool {
 		(c.synced < c.position || len(c.applies) > 0)
 }
 
+// asideAgain is how long a sidelined node waits before it hands the same partition over again. While two nodes have different partition
+// maps, each can take the other for the better one.
+const asideAgain = time.Second
+
 // stepAside begins the handovers of a sidelined node. A partition stays here while no other replica has a better standing.
 func (c *Core) stepAside() {
 	begun := 0
 	for _, p := range c.all {
-		if p.role != rolePrimary || p.closing != nil || begun == asideAtOnce {
+		if p.role != rolePrimary || p.closing != nil || c.now < p.nextAside || begun == asideAtOnce {
 			continue
 		}
 		if to := c.heirAmong(p, func(m *member) bool { return m.peer.standing.Standing() < c.own.Standing() && !c.inDoubt(m) }); !to.IsZero() {
 			c.close(p, to, false)
-			p.closing.aside = true
+			p.closing.aside, p.nextAside = true, c.now.add(asideAgain)
 			begun++
 		}
 	}

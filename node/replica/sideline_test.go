@@ -118,6 +118,19 @@ func TestSidelinedPrimaryHandsOver(t *testing.T) {
 	require.Empty(t, r.nodes[2].changes, "only one copy stays out")
 }
 
+// n1 has an old partition map, in which it is still sidelined. The new primary has a newer one, and hands the partition back.
+func TestSidelinedNodeWaitsBeforeItHandsOverAgain(t *testing.T) {
+	r := threeOpen(t)
+	r.advise("n1")
+	back := r.partition(r.accept(0).Desired.Epoch.Next(), 0)
+	back.Released = true
+	r.configure(back)
+	r.pass(asideAgain / 2)
+	require.Empty(t, r.nodes[0].changes)
+	r.pass(asideAgain)
+	require.NotEqual(t, r.nodes[0].replica, r.accept(0).Desired.Primary)
+}
+
 func TestNoHandoverToANodeThatIsStopping(t *testing.T) {
 	r := threeOpen(t)
 	r.nodes[2].core.Step(r.now, &Leave{})
