@@ -69,9 +69,13 @@ func (p *Pace) look(t *ring.Table, now time.Time) {
 	if before == nil || len(before.Partitions) != len(t.Partitions) {
 		return
 	}
+	moves := func(r ring.Replica) bool { // a node that is sidelined or full can stay a joiner for hours
+		m := t.Member(r.Node)
+		return m == nil || !m.Aside()
+	}
 	for i := range t.Partitions {
 		old, is := &before.Partitions[i], &t.Partitions[i]
-		if len(is.Joining) > 0 {
+		if slices.ContainsFunc(is.Joining, moves) {
 			p.busy = now
 		}
 		if old.Epoch == is.Epoch {

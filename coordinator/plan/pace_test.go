@@ -57,6 +57,9 @@ func (m *mover) move(copies int, each time.Duration) {
 
 func (m *mover) remaining(ops ...*kringv1.Operation) *Remaining {
 	l := &Remaining{Table: m.table, Pace: &m.pace, Now: m.now, Control: state.Control{Open: ops}, Under: map[ring.PartitionID]Share{}}
+	for _, op := range ops {
+		l.planned = max(l.planned, op.GetId())
+	}
 	for i := m.moved; i < len(m.table.Partitions); i++ {
 		l.Moves = append(l.Moves, Move{Partition: ring.PartitionID(i), From: copyOn("n1"), To: copyOn("n3"), Bytes: 1 << 30})
 	}
@@ -96,6 +99,31 @@ func TestPaceStartsAgainAfterAPause(t *testing.T) {
 	require.Zero(t, m.remaining().MillisLeft())
 	m.move(100, 100*time.Millisecond)
 	near(t, 80*time.Second, m.remaining().MillisLeft())
+}
+
+func TestASidelinedCopyIsNoMove(t *testing.T) {
+	m := newMover(100)
+	m.table.Members = []ring.Member{{Node: "n3"}, {Node: "n4", Sidelined: true}}
+	m.change(99, []ring.Replica{copyOn("n4")}, m.table.Partitions[99].InSync)
+	for range 3600 {
+		m.now = m.now.Add(time.Second)
+		m.pace.look(m.table, m.now)
+	}
+	m.move(4, 5*time.Second)
+	near(t, 8*time.Minute, m.remaining().MillisLeft())
+}
+
+func TestNoRemainingTimeBeforeThePlan(t *testing.T) {
+	m, op := newMover(100), drainOf("n1")
+	for _, id := range []ring.NodeID{"n1", "n2", "n3"} {
+		m.table.Members = append(m.table.Members, ring.Member{Node: id, Store: 1, Weight: 100, State: ring.MemberUp})
+	}
+	m.move(50, 100*time.Millisecond)
+	l := m.remaining(op)
+	near(t, 5*time.Second, l.Progress(op).GetEtaMillis())
+	l.planned--
+	require.Zero(t, l.Progress(op).GetEtaMillis())
+	require.Zero(t, l.MillisLeft())
 }
 
 func TestPaceStartsAgainAtAnotherLimit(t *testing.T) {

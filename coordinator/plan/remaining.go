@@ -213,8 +213,9 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 }
 
 // mustWait reports whether op waits for something else than its own moves, now or after them. It then has no remaining time.
+// That includes its plan: before it, only the pace of earlier moves is known.
 func (l *Remaining) mustWait(op *kringv1.Operation) bool {
-	return l.unplanned(op) != "" || l.pausedBy(op) != "" || l.Of(op).Copies > 0 && l.obstacle(op) != ""
+	return l.predates(op) || l.unplanned(op) != "" || l.pausedBy(op) != "" || l.Of(op).Copies > 0 && l.obstacle(op) != ""
 }
 
 // predates reports whether there is no plan yet, or only one from before op started. The id of an operation and the
