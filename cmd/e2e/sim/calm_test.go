@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -33,9 +34,17 @@ func predictedDrain(c *cluster, begun func()) {
 	c.limit(rate, 8)
 	c.awaitRest()
 	request := api.OperationRequest{Kind: "drain", Node: s.id}
-	plan, err := ask(c.world, func(ctx context.Context) (*api.Plan, error) {
-		plan, _, err := c.rest.Try(ctx, request)
-		return plan, err
+	var plan *api.Plan
+	var err error
+	c.await("the dry run finds room", func() error { // freed space counts only when it has lasted
+		plan, err = ask(c.world, func(ctx context.Context) (*api.Plan, error) {
+			plan, _, err := c.rest.Try(ctx, request)
+			return plan, err
+		})
+		if err == nil && strings.Contains(plan.Verdict.Obstacle, "no room") {
+			return errorOf(plan.Verdict.Obstacle)
+		}
+		return nil
 	})
 	if !c.check(progress, err == nil, "the dry run of a drain of %s fails: %v", s, err) {
 		return

@@ -243,3 +243,17 @@ func TestNodeThatIsRemovedAtItsStartEnds(t *testing.T) {
 		c.retire(s)
 	})
 }
+
+// The disks are not low, but have had no room for a copy. Until that is over, the dry run must say so, and predicts nothing.
+func TestPredictionAfterFreedSpace(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		for _, s := range c.of(identity.Node) {
+			s.leaveFree(300 * spaceUnit)
+		}
+		c.sleep(2 * noticeWithin)
+		for _, s := range c.of(identity.Node) {
+			s.disk.taken.Store(0)
+		}
+		calmOperations().try(c, "predicted-drain")
+	})
+}

@@ -168,7 +168,7 @@ func replaceCoordinator(c *cluster, begun func()) {
 	// The manual leaves --join for the next start. But a member that has not yet reached any other finds the cluster only through it.
 	for _, s := range c.servers {
 		if len(c.join) == 1 && s != next {
-			c.later = append(c.later, func() { s.kill(); s.restart() })
+			c.later = slices.Insert(c.later, 0, func() { s.kill(); s.restart() }) // before the wait for a join
 		}
 	}
 }
