@@ -76,7 +76,7 @@ func (c *cluster) checkCosts() {
 				"%s has logged %q %d times in %d s, for %d faults and operations", s, message, count, seconds, causes)
 		}
 	}
-	c.causes, c.decisions, c.costsSince = min(c.causes/2, 2), 0, time.Now() // the last moves of a cause may begin after the healing
+	c.causes, c.decisions, c.costsSince = min((c.causes+1)/2, 2), 0, time.Now() // the last moves of a cause may begin after the healing
 }
 
 // checkSpace compares the disks and the moves with what the clients have stored. Nodes keep all of that in the history of watches.

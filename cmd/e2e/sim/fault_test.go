@@ -226,6 +226,7 @@ func startTwin(c *cluster, begun func()) {
 			c.fragile, s.emptied = true, true
 		}
 		if c.chance(50) {
+			c.causes++ // the cut is a fault of its own
 			mend := c.network.Isolate(s.ip)
 			c.sleep(c.between(2*time.Second, 5*time.Second))
 			mend()
