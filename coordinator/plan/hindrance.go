@@ -105,6 +105,9 @@ func (l *Remaining) hindrance() string {
 
 // obstacle returns why no copy of op is moving, or "".
 func (l *Remaining) obstacle(op *kringv1.Operation) string {
+	if why := l.rereplicationBefore(op); why != "" {
+		return why
+	}
 	planned, own := map[ring.PartitionID]ring.NodeID{}, nodeSet{ring.NodeID(op.GetNodeId()): true}
 	maps.Copy(own, leavingOf(op))
 	for i := range l.Moves {
@@ -130,6 +133,20 @@ func (l *Remaining) obstacle(op *kringv1.Operation) string {
 		}
 	}
 	return l.awayMember()
+}
+
+// rereplicationBefore returns which re-replication must end before any copy can leave the nodes of op, or "".
+func (l *Remaining) rereplicationBefore(op *kringv1.Operation) string {
+	leaving := leavingOf(op)
+	if leaving == nil || l.Of(op).moving > 0 {
+		return ""
+	}
+	for i := range l.Table.Partitions {
+		if p := &l.Table.Partitions[i]; leaving.count(p.InSync) > 0 && l.missing(p) > 0 && l.isMoving(p) && l.Unopened[p.ID] == "" {
+			return fmt.Sprintf("re-replications come first: copies on %s are not in sync yet", p.Joining[0].Node)
+		}
+	}
+	return ""
 }
 
 // incomplete returns why p may lose no copy now, or "".

@@ -66,6 +66,13 @@ func (m *mover) remaining(ops ...*kringv1.Operation) *Remaining {
 	return l
 }
 
+func threeMembers() (all []ring.Member) {
+	for _, id := range []ring.NodeID{"n1", "n2", "n3"} {
+		all = append(all, ring.Member{Node: id, Store: 1, Weight: 100, State: ring.MemberUp})
+	}
+	return all
+}
+
 func drainOf(node string) *kringv1.Operation {
 	return &kringv1.Operation{Id: 1, Kind: state.OpDrain, NodeId: node, State: state.OpRunning, StartedUnixMillis: epochStart.UnixMilli()}
 }
@@ -115,15 +122,26 @@ func TestASidelinedCopyIsNoMove(t *testing.T) {
 
 func TestNoRemainingTimeBeforeThePlan(t *testing.T) {
 	m, op := newMover(100), drainOf("n1")
-	for _, id := range []ring.NodeID{"n1", "n2", "n3"} {
-		m.table.Members = append(m.table.Members, ring.Member{Node: id, Store: 1, Weight: 100, State: ring.MemberUp})
-	}
+	m.table.Members = threeMembers()
 	m.move(50, 100*time.Millisecond)
 	l := m.remaining(op)
 	near(t, 5*time.Second, l.Progress(op).GetEtaMillis())
 	l.planned--
 	require.Zero(t, l.Progress(op).GetEtaMillis())
 	require.Zero(t, l.MillisLeft())
+}
+
+func TestDrainSaysThatItWaitsForARereplication(t *testing.T) {
+	m, op := newMover(2), drainOf("n1")
+	m.table.Members = threeMembers()
+	m.change(0, []ring.Replica{copyOn("n3")}, m.table.Partitions[0].InSync)
+	progress := m.remaining(op).Progress(op)
+	require.EqualValues(t, 1, progress.GetCopiesMoving())
+	require.Empty(t, progress.GetOperation().GetMessage())
+
+	m.table.Settings.Replicas = 3 // so n3 takes the place of a lost copy
+	progress = m.remaining(op).Progress(op)
+	require.Equal(t, "waits: re-replications come first: copies on n3 are not in sync yet", progress.GetOperation().GetMessage())
 }
 
 func TestPaceStartsAgainAtAnotherLimit(t *testing.T) {

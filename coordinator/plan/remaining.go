@@ -53,8 +53,9 @@ func (l *Remaining) Of(op *kringv1.Operation) (s Share) {
 		for i := range l.Table.Partitions {
 			p := &l.Table.Partitions[i]
 			if own := leaving.count(p.InSync) + leaving.count(p.Joining); own > 0 {
-				lacking := min(own, l.missing(p)+leaving.count(p.InSync)+leaving.count(l.following(p)))
-				l.add(&s, p.ID, own, lacking, l.isMoving(p) && leaving.count(p.Joining) < len(p.Joining))
+				lacking := l.missing(p) + leaving.count(p.InSync) + leaving.count(l.following(p))
+				foreign := max(lacking-own, 0) // the first joiners replace copies that other nodes have lost
+				l.add(&s, p.ID, own, min(own, lacking), l.isMoving(p) && leaving.count(p.Joining)+foreign < len(p.Joining))
 			}
 		}
 		// The map stops naming a failed node when the re-replication of its copy begins.
@@ -259,7 +260,7 @@ func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
 	switch {
 	case op.GetState() == state.OpPaused:
 		return ""
-	case s.moving > 0 && l.absentSuccessor(op) == "":
+	case s.moving > 0 && l.absentSuccessor(op) == "" && l.rereplicationBefore(op) == "":
 		return ""
 	case l.Control.Rebalance.GetPaused() && s.Copies > 0:
 		return "waits: moves are paused (kring rebalance resume)"
