@@ -72,6 +72,15 @@ func (c *testCluster) start(id string) {
 	c.nodes[id] = c.run(m)
 }
 
+// end waits until a node has ended, forgets it, and returns its error.
+func (c *testCluster) end(id string) error {
+	c.t.Helper()
+	ended := c.nodes[id].ended
+	await.Until(c.t, id+" has ended", func() bool { return len(ended) > 0 })
+	delete(c.nodes, id)
+	return <-ended
+}
+
 const testKeys, testValueBytes = 300, 700
 
 // testValue returns a value that cannot be compressed.
@@ -100,8 +109,8 @@ func newTestCluster(t *testing.T, fs map[string]vfs.FS) *testCluster {
 		for _, n := range c.nodes {
 			n.cancel()
 		}
-		for _, n := range c.nodes {
-			require.NoError(t, <-n.ended)
+		for id := range c.nodes {
+			require.NoError(t, c.end(id))
 		}
 	})
 	for _, id := range []string{"n1", "n2", "n3"} {
@@ -178,7 +187,7 @@ func (c *testCluster) copiesAgree() bool {
 func (c *testCluster) restart(id string) {
 	c.t.Helper()
 	c.nodes[id].cancel()
-	require.NoError(c.t, <-c.nodes[id].ended)
+	require.NoError(c.t, c.end(id))
 	c.start(id)
 	await.Until(c.t, id+" is ready", c.nodes[id].Ready)
 }
@@ -263,7 +272,7 @@ func TestSyncFailsWhileRunning(t *testing.T) {
 		}
 		put <- nil
 	}()
-	err := <-c.nodes["n3"].ended
+	err := c.end("n3")
 	require.ErrorIs(t, err, trouble)
 	require.ErrorContains(t, err, filepath.Join(c.dir, "n3"))
 	require.ErrorContains(t, err, "start the node again")

@@ -3,11 +3,13 @@ package member
 import (
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -27,28 +29,34 @@ func (c *testCluster) flipLog(id string) {
 	require.NoError(c.t, os.WriteFile(names[0], b, 0o600))
 }
 
-// TestAllDamaged damages every node. No directory is replaced, since no complete copy would be left. The test salvages
-// the readable data of one node and recovers the cluster from it. Then the coordinators let empty directories replace
+// TestAllDamaged damages every node. The directories with the last in-sync copies are not replaced. The test salvages
+// the readable data of one of them and recovers the cluster from it. Then the coordinators let empty directories replace
 // the damaged ones.
 func TestAllDamaged(t *testing.T) {
 	c := newTestCluster(t, nil)
-	old := []string{"n1", "n2", "n3"}
-	for _, id := range old {
+	// A node that stops leaves each in-sync set that keeps min_insync without it. So the order decides who has the last copies.
+	c.nodes["n1"].cancel()
+	require.NoError(t, c.end("n1"))
+	c.flipLog("n1")
+	await.Until(t, "only n2 and n3 are in sync", func() bool {
+		return !slices.ContainsFunc(c.client.Table().Partitions, func(p ring.Partition) bool { return state.NodesOf(p.InSync) != "n2, n3" })
+	})
+	last := []string{"n2", "n3"}
+	for _, id := range last {
 		c.nodes[id].cancel()
 	}
-	for _, id := range old {
-		require.NoError(t, <-c.nodes[id].ended)
+	for _, id := range last {
+		require.NoError(t, c.end(id))
 		c.flipLog(id)
 	}
-	for _, id := range old {
+	for _, id := range []string{"n1", "n2", "n3"} {
 		c.start(id)
 	}
-	for _, id := range old {
-		err := <-c.nodes[id].ended
-		require.ErrorContains(t, err, "nothing was moved")
+	c.awaitReplaced("n1")
+	for _, id := range last {
+		require.ErrorContains(t, c.end(id), "nothing was moved")
 		require.FileExists(t, filepath.Join(c.dir, id, "QUARANTINED"))
 		require.NoDirExists(t, filepath.Join(c.dir, id, "quarantine-1"))
-		delete(c.nodes, id)
 	}
 
 	found, damage, err := store.Salvage(filepath.Join(c.dir, "n2"), filepath.Join(c.dir, "n4"), store.Options{Node: "n4"})
@@ -59,18 +67,22 @@ func TestAllDamaged(t *testing.T) {
 	await.Until(t, "n4 is ready", c.nodes["n4"].Ready)
 	c.choose("n4", found)
 	c.check()
-	for _, id := range old {
+	for _, id := range last {
 		c.start(id)
 	}
-	await.Until(t, "the damaged directories are replaced", func() bool {
-		for _, id := range old {
-			if _, err := os.Stat(filepath.Join(c.dir, id, "quarantine-1")); err != nil {
-				return false
-			}
-		}
-		return true
-	})
+	for _, id := range last {
+		c.awaitReplaced(id)
+	}
 	c.healthy()
+}
+
+// awaitReplaced waits until a node moves its damaged files aside.
+func (c *testCluster) awaitReplaced(id string) {
+	c.t.Helper()
+	await.Until(c.t, "the directory of "+id+" is replaced", func() bool {
+		_, err := os.Stat(filepath.Join(c.dir, id, "quarantine-1"))
+		return err == nil
+	})
 }
 
 // choose recovers every partition from the copies on one node, as kring recover does.
