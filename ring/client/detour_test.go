@@ -164,13 +164,34 @@ func TestDetourWithoutARelayEndsWhenTheNodeIsDown(t *testing.T) {
 	await.Until(t, "the client asks n2 to relay", func() bool { return b.relay.asked.Load() > 0 })
 	b.awaitDetour(t, "")
 	stop()
+	b.declareDown()
+	b.awaitNoDetour(t)
+}
 
+// declareDown gives the client a partition map in which n1 is down.
+func (b *brokenPath) declareDown() {
 	down := *b.table.Member("n1")
 	down.State = ring.MemberDown
 	next := *b.table
 	next.Version, next.Members = next.Version+1, []ring.Member{down, *b.table.Member("n2")}
 	b.coordinator.set(&next)
+}
+
+// Nothing checks a relayed connection after its detour, so it would fail for good when the relay leaves.
+func TestRelayedConnectionEndsWithItsDetour(t *testing.T) {
+	t.Parallel()
+	b := newBrokenPath(t)
+	b.awaitRead(t)
+	b.awaitDetour(t, "n2")
+	relay := (*b.client.pool.nodes.Load())["n2"]
+
+	b.declareDown()
 	b.awaitNoDetour(t)
+	require.NotContains(t, *b.client.pool.nodes.Load(), ring.NodeID("n1"))
+
+	b.client.pool.detours.look(relay)
+	b.awaitNoDetour(t)
+	require.Same(t, relay, (*b.client.pool.nodes.Load())["n2"], "a direct connection that works stays")
 }
 
 func TestOnlyADrainingNodeWithCopiesNeedsAPath(t *testing.T) {

@@ -139,7 +139,7 @@ func (p *pool) use(one *detour, m *ring.Member, via *node) {
 	if p.closed || n == nil || n.address != one.address {
 		return
 	}
-	if via == nil && (m == nil || n.via == "") && !n.refuses() {
+	if via == nil && n.via == "" && !n.refuses() {
 		return
 	}
 	if m == nil { // the next request connects to it again
