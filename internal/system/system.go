@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Machine is a simulated machine. Package gossip and package consensus each need one more method of it, which they declare.
+// Machine is a simulated machine. Package gossip and package consensus need more methods of it, which they declare.
 type Machine interface {
 	Listen(address string) (net.Listener, error)
 	Dial(ctx context.Context, address string) (net.Conn, error)

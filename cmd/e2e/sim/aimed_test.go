@@ -13,6 +13,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
+const aimedPrefix = "aimed/"
+
 // aimedFaults strike at the moment of an acknowledgement, which random faults under a light load rarely hit. The cluster must be whole.
 func aimedFaults(kept *ledger) acts {
 	return acts{"fault", map[string]act{"power-cut-after-write": kept.cutPowerAfterWrite, "read-behind-cut": readBehindCut}}
@@ -37,7 +39,7 @@ func (l *ledger) cutPowerAfterWrite(c *cluster, begun func()) {
 	for _, s := range others {
 		mends = append(mends, raise(&s.disk.slowBy, int64(200*time.Millisecond)))
 	}
-	defer c.beside(func() { c.write("aimed/{"+key+"}", "") })() // the same partition; the next write arrives during the sync of this one
+	defer c.beside(func() { c.write(aimedPrefix+"{"+key+"}", "") })() // the same partition; the next write arrives during the sync of this one
 	c.sleep(50 * time.Millisecond)
 	l.values[key] = "new"
 	c.write(key, l.values[key])
@@ -96,7 +98,7 @@ func readBehindCut(c *cluster, begun func()) {
 func (c *cluster) forKeys(do func(key string)) {
 	var running []func()
 	for i := range 16 {
-		running = append(running, c.beside(func() { do(fmt.Sprint("aimed/", i)) }))
+		running = append(running, c.beside(func() { do(fmt.Sprint(aimedPrefix, i)) }))
 	}
 	for _, wait := range running {
 		wait()

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -84,8 +83,8 @@ func predictedDrain(c *cluster, begun func()) {
 	c.say("predicted: %d copies in %d ms; moved: %+v; throttled: %t", plan.Copies, plan.DurationMillis, *o.Moved, cut)
 	c.check(cost, o.Moved.Copies <= plan.Copies*3/2+2, "the dry run has announced %d copies, and %d have moved", plan.Copies, o.Moved.Copies)
 	const factor = 3
-	slack := 5*time.Second + time.Second*movecost.Copy/time.Duration(rate) // an estimate counts whole copies
-	spared := int(c.history.installs.Load()-installs) < o.Moved.Copies     // some copies have needed no snapshot
+	slack := 5*time.Second + c.snapshotTakes                           // an estimate counts whole copies
+	spared := int(c.history.installs.Load()-installs) < o.Moved.Copies // some copies have needed no snapshot
 	for at, left := range promised {
 		took := o.Ended.Sub(at)
 		faster := spared || at.After(began) && !at.After(throttled.Add(time.Second))

@@ -123,8 +123,11 @@ func (all *clients) startBackups() (audit func()) {
 func (c *cluster) compareCopies() {
 	c.await("all copies are equal", func() error {
 		copies, err := get[api.Copies](c, api.CopiesPath)
-		if err != nil || len(copies.Silent) > 0 {
-			return fmt.Errorf("%w; silent: %v", err, copies.Silent)
+		if err != nil {
+			return err
+		}
+		if len(copies.Silent) > 0 {
+			return fmt.Errorf("silent: %v", copies.Silent)
 		}
 		for i := range copies.Partitions {
 			p := &copies.Partitions[i]

@@ -26,12 +26,14 @@ type shape struct {
 	Coordinators, Nodes, Gateways, Zones       int
 	Partitions, Replicas, MinInSync, GroupSize uint32
 	OutAfter                                   time.Duration // 0: the default
+	RaftEntries                                uint64        // between two snapshots of a coordinator; 0: the default, which no run reaches
 }
 
 func (w *world) randomShape() shape {
 	s := shape{
 		Coordinators: pick(w, 1, 3, 3, 3), Nodes: pick(w, 3, 4, 5, 6, 6, 7), Gateways: pick(w, 1, 2, 2), Zones: pick(w, 0, 0, 2, 3),
 		Partitions: pick[uint32](w, 8, 16, 16, 32), Replicas: 3, MinInSync: 2, OutAfter: pick(w, 0, 0, 10*time.Second, 30*time.Second),
+		RaftEntries: pick[uint64](w, 0, 4, 32),
 	}
 	if w.chance(20) {
 		s.Replicas, s.MinInSync = 2, pick[uint32](w, 1, 2)
@@ -59,16 +61,17 @@ type cluster struct {
 	trueClocks bool // no wall clock is ever wrong, so that a client can check the moments of expiries
 
 	// What the operators have done.
-	replicas   int
-	hotBytes   int64 // that writeHot has written
-	hasTTL     bool
-	readOnly   promise
-	claims     map[string]claim // what commands have promised, by setting
-	eventsLost bool             // the coordinators were restored
-	setBack    bool             // all disks were, so versions repeat
-	held       bool             // a standby that may have stopped before a loss of its source
-	operators  int              // that run a command now
-	recovering bool             // a recovery keeps them from further ones
+	replicas      int
+	snapshotTakes time.Duration // at least, because of the rate limit
+	hotBytes      int64         // that writeHot has written
+	hasTTL        bool
+	readOnly      promise
+	claims        map[string]claim // what commands have promised, by setting
+	eventsLost    bool             // the coordinators were restored
+	setBack       bool             // all disks were, so versions repeat
+	held          bool             // a standby that may have stopped before a loss of its source
+	operators     int              // that run a command now
+	recovering    bool             // a recovery keeps them from further ones
 
 	// What has happened since the cluster was last whole.
 	later, afterHealing []func() // what the end of a storm must undo
@@ -177,6 +180,14 @@ func get[T any](c *cluster, path string) (*T, error) {
 	return ask(c.world, func(ctx context.Context) (*T, error) {
 		answer := new(T)
 		return answer, c.rest.JSON(ctx, path, nil, answer)
+	})
+}
+
+// await adds the time that the rate limit demands for the copies that arrive meanwhile. That ends when all copies have moved once.
+func (c *cluster) await(goal string, missing func() error) {
+	before := c.history.installs.Load()
+	c.awaitLonger(goal, missing, func() time.Duration {
+		return c.snapshotTakes * time.Duration(min(c.history.installs.Load()-before, int64(c.replicas)*int64(c.shape.Partitions)))
 	})
 }
 

@@ -20,7 +20,7 @@ type acts struct {
 
 func actNames() (names []string) {
 	for _, a := range []acts{
-		faultActs(), aimedFaults(nil), nodeOperations(), settingOperations(), recoveries(), calmOperations(), disasters(nil), switches(nil),
+		faultActs(), aimedFaults(nil), nodeOperations(), settingOperations(), recoveries(), calmOperations(), effects(), disasters(nil), switches(nil),
 	} {
 		for name := range a.all {
 			names = append(names, a.kind+" "+name)
@@ -77,6 +77,9 @@ func (w *world) explore() {
 		c.storm(p)
 	}
 	auditBackups() // backups would take a part of the rate of the next moves
+	if effects().try(c, effects().some(w, 100)...) {
+		c.heal()
+	}
 	calmOperations().try(c, calmOperations().some(w, 50)...)
 	c.heal()
 	if aimed := aimedFaults(kept); aimed.try(c, aimed.some(w, 50)...) {

@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/movecost"
 )
 
 const mostNodes = 9
@@ -266,6 +267,7 @@ func limits(c *cluster, begun func()) {
 }
 
 func (c *cluster) limit(rate uint64, moves uint32) {
+	c.snapshotTakes = time.Second * movecost.Copy / time.Duration(rate)
 	c.promise("the limits", words("rebalance limits --node-rate %dKiB --transfers-per-node %d", rate>>10, moves),
 		ofDocument(c, api.RebalancePath, func(d *api.Rebalance) (any, bool) {
 			return d.Settings, d.Settings.NodeBytesPerSecond != rate || d.Settings.TransfersPerNode != moves

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"github.com/hashicorp/raft"
 
 	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/internal/testkit/memgossip"
@@ -32,6 +33,8 @@ type process struct {
 	dead    atomic.Bool                   // it has ended, although goroutines may remain; they reach neither disk nor network
 	resumed atomic.Pointer[chan struct{}] // nil: it is not paused
 	unsaved unsavedWrites
+
+	raftEntries uint64 // see shape
 }
 
 // registry finds the process of a goroutine by its labels.
@@ -85,4 +88,11 @@ func (p *process) ClockAhead() time.Duration { return time.Duration(p.machine.cl
 
 func (p *process) Gossip(address string) (memberlist.Transport, error) {
 	return memgossip.Listen(p.Host, address)
+}
+
+// ConfigureRaft lets a coordinator take snapshots within a short run. It then restarts from them, and sends them to those that are behind.
+func (p *process) ConfigureRaft(c *raft.Config) {
+	if p.raftEntries > 0 {
+		c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = time.Second, p.raftEntries, p.raftEntries
+	}
 }

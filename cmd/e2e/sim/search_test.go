@@ -102,6 +102,9 @@ func search(t *testing.T, target string, seeds uint64, scenario func(*world)) {
 				return nil
 			}
 			o, err := simulate(t, seed, scenario)
+			if err != nil {
+				o.Violations = append(o.Violations, "the run has failed: "+err.Error())
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			total.cpu, total.Simulated = total.cpu+o.cpu, total.Simulated+o.Simulated
@@ -112,7 +115,7 @@ func search(t *testing.T, target string, seeds uint64, scenario func(*world)) {
 			if len(o.Violations) > 0 {
 				t.Errorf("seed %d:\n%s\ntimeline and logs: %s\nrepeat: make %s FIRST=%[1]d SEEDS=1", seed, strings.Join(o.Violations, "\n"), o.dir, target)
 			}
-			return err
+			return nil
 		})
 	}
 	require.NoError(t, runs.Wait())

@@ -204,6 +204,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 	}
 	switch s.role {
 	case identity.Coordinator:
+		p.raftEntries = c.shape.RaftEntries
 		config := member.CoordinatorConfig{
 			Common: common, Data: s.dir, Listen: s.address(grpcPort), Raft: s.address(raftPort), DiskFault: p.logFault, MinDiskFree: 2 * diskReserve,
 			BootstrapCoordinators: c.shape.Coordinators, BootstrapNodes: c.shape.Nodes, BootstrapToken: token, OutAfter: c.shape.OutAfter,

@@ -180,9 +180,14 @@ const patience = 3 * time.Minute
 
 // await repeats missing until it returns nil. If that takes longer than patience, it reports a violation, and never returns.
 func (w *world) await(goal string, missing func() error) {
+	w.awaitLonger(goal, missing, func() time.Duration { return 0 })
+}
+
+// awaitLonger is await with more time.
+func (w *world) awaitLonger(goal string, missing func() error, more func() time.Duration) {
 	began := time.Now()
 	err := missing()
-	for pause := 200 * time.Millisecond; err != nil && time.Since(began) < patience+w.announcedWait; pause = min(pause*3/2, 2*time.Second) {
+	for pause := 200 * time.Millisecond; err != nil && time.Since(began) < patience+w.announcedWait+more(); pause = min(pause*3/2, 2*time.Second) {
 		w.logs.write(fmt.Sprintf("%8.3f   awaits %s: %.2000v\n", time.Since(w.began).Seconds(), goal, err))
 		w.sleep(pause)
 		err = missing()

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -86,6 +87,9 @@ func Start(cfg *Options, d *Disk, m raft.FSM) (*Group, error) {
 	rc.SnapshotInterval, rc.SnapshotThreshold, rc.TrailingLogs = snapshotEvery, snapshotThreshold, trailingEntries
 	rc.Logger = logger
 	rc.NoLegacyTelemetry = true
+	if machine, ok := system.Simulated().(interface{ ConfigureRaft(*raft.Config) }); ok {
+		machine.ConfigureRaft(rc)
+	}
 	r, err := raft.NewRaft(rc, m, d.log, d.log, d.snapshots, v)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("coordinator: raft: %w", err), v.Close())
