@@ -4,7 +4,6 @@ package sim
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -19,17 +18,22 @@ const mapSpreads = 250 * time.Millisecond
 
 // effects check that the cluster obeys a setting. In a storm, a fault could excuse it, so storms check only that it is stored.
 func effects() acts {
-	all := map[string]act{
+	return acts{"operation", atRest(map[string]act{
 		"obey-pause": obeyPause, "obey-primaries": obeyPrimaries, "obey-sideline": obeySideline, "obey-default-ttl": obeyDefaultTTL,
 		"obey-min-insync": obeyMinInSync, "obey-timeouts": obeyTimeouts, "obey-cached-ring": obeyCachedRing,
-	}
+	})}
+}
+
+// atRest makes the acts wait until the aftermath of earlier faults is over.
+func atRest(all map[string]act) map[string]act {
 	for name, do := range all {
 		all[name] = func(c *cluster, begun func()) {
+			c.awaitNoWarning()
 			c.awaitRest()
 			do(c, begun)
 		}
 	}
-	return acts{"operation", all}
+	return all
 }
 
 // ofPartitions returns a claim about each partition.
@@ -172,10 +176,5 @@ func obeyCachedRing(c *cluster, begun func()) {
 
 func TestEffects(t *testing.T) {
 	s := shape{Coordinators: 1, Nodes: 4, Gateways: 1, Zones: 2, Partitions: 8, Replicas: 3, MinInSync: 2, OutAfter: 10 * time.Second, RaftEntries: 4}
-	playIn(t, s, func(c *cluster, _ *ledger) {
-		for _, name := range slices.Sorted(maps.Keys(effects().all)) {
-			c.check(progress, effects().try(c, name), "%s was not possible", name)
-			c.heal()
-		}
-	})
+	playIn(t, s, func(c *cluster, _ *ledger) { effects().tryAll(c) })
 }

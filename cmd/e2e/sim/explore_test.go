@@ -20,7 +20,8 @@ type acts struct {
 
 func actNames() (names []string) {
 	for _, a := range []acts{
-		faultActs(), aimedFaults(nil), nodeOperations(), settingOperations(), recoveries(), calmOperations(), effects(), disasters(nil), switches(nil),
+		faultActs(), aimedFaults(nil), nodeOperations(), settingOperations(), recoveries(), calmOperations(), effects(), namedFaults(),
+		disasters(nil), switches(nil),
 	} {
 		for name := range a.all {
 			names = append(names, a.kind+" "+name)
@@ -53,6 +54,14 @@ func (a acts) try(c *cluster, names ...string) (possible bool) {
 	return possible
 }
 
+// tryAll runs each act once. The cluster must heal after each.
+func (a acts) tryAll(c *cluster) {
+	for _, name := range slices.Sorted(maps.Keys(a.all)) {
+		c.check(progress, a.try(c, name), "%s was not possible", name)
+		c.heal()
+	}
+}
+
 const rounds = 2
 
 // explore is the scenario of a seed: storms under load, changes in calm weather, and then recoveries that lose data.
@@ -77,7 +86,7 @@ func (w *world) explore() {
 		c.storm(p)
 	}
 	auditBackups() // backups would take a part of the rate of the next moves
-	if effects().try(c, effects().some(w, 100)...) {
+	if alone := pick(w, effects(), effects(), namedFaults()); alone.try(c, alone.some(w, 100)...) {
 		c.heal()
 	}
 	calmOperations().try(c, calmOperations().some(w, 50)...)
@@ -88,6 +97,7 @@ func (w *world) explore() {
 	load.audit()
 	auditTTLs()
 	c.awaitPlacement()
+	c.awaitNoWarning()
 	c.awaitCleanUp()
 	c.compareCopies()
 	kept.audit(c)

@@ -103,7 +103,7 @@ func (c *cluster) writeUntilMoved(before *api.Partition, rate time.Duration, loo
 // warns reports whether the status has a concern.
 func (c *cluster) warns(kind concern.Kind) bool {
 	status, err := ask(c.world, c.rest.Cluster)
-	return err == nil && slices.ContainsFunc(status.Concerns, func(one api.Concern) bool { return one.Kind == string(kind) })
+	return err == nil && len(concernsOf(status, kind)) > 0
 }
 
 // outrunMove writes to a moving partition at twice the rate limit. The move must end, and the status must name the cause meanwhile.
