@@ -55,7 +55,8 @@ func (l *redisLoad) write() {
 	l.tried = append(l.tried, key)
 	_, err := ask(l.world, func(ctx context.Context) ([]redis.Cmder, error) {
 		return client.TxPipelined(ctx, func(p redis.Pipeliner) error {
-			return errors.Join(p.Incr(ctx, "redis:left").Err(), p.Incr(ctx, "redis:right").Err(), p.Set(ctx, key, "", 0).Err())
+			return errors.Join(p.Incr(ctx, "redis:left").Err(), p.Incr(ctx, "redis:right").Err(),
+				p.Set(ctx, key, "", longTTL).Err(), p.ExpireNX(ctx, "redis:left", longTTL).Err(), p.Expire(ctx, "redis:right", longTTL).Err())
 		})
 	})
 	if err == nil {

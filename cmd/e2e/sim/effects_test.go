@@ -28,7 +28,6 @@ func effects() acts {
 func atRest(all map[string]act) map[string]act {
 	for name, do := range all {
 		all[name] = func(c *cluster, begun func()) {
-			c.awaitNoWarning()
 			c.awaitRest()
 			do(c, begun)
 		}

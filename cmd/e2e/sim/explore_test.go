@@ -97,7 +97,9 @@ func (w *world) explore() {
 	load.audit()
 	auditTTLs()
 	c.awaitPlacement()
-	c.awaitNoWarning()
+	if w.chance(30) { // a clash stays for a minute
+		c.awaitNoWarning()
+	}
 	c.awaitCleanUp()
 	c.compareCopies()
 	kept.audit(c)

@@ -85,18 +85,21 @@ func (l *ledger) audit(c *cluster) {
 	c.check(safety, len(missing) == 0, "the %scluster has lost %d of %d keys: %v", c.prefix, len(missing), len(l.values), missing[:min(len(missing), 3)])
 }
 
-// writeLongTTLs writes keys that outlive the run, but not by a clock that is an hour ahead.
+// longTTL outlasts a run, but not by a clock that is an hour ahead.
+const longTTL = 2 * longestRun
+
+// writeLongTTLs writes keys that must remain.
 func (c *cluster) writeLongTTLs() (audit func()) {
-	const keys, ttl = 24, 2 * longestRun
+	const keys = 24
 	each := func(call func(ctx context.Context, key []byte) (rest.Answer, error)) {
 		for i := range keys {
 			key := fmt.Append(nil, "lasting/", i)
 			_, err := ask(c.world, func(ctx context.Context) (rest.Answer, error) { return call(ctx, key) })
-			c.check(safety, err == nil, "%s has a TTL of %v: %v", key, ttl, err)
+			c.check(safety, err == nil, "%s has a TTL of %v: %v", key, longTTL, err)
 		}
 	}
 	each(func(ctx context.Context, key []byte) (rest.Answer, error) {
-		return c.rest.Put(ctx, key, key, rest.PutOptions{TTL: ttl})
+		return c.rest.Put(ctx, key, key, rest.PutOptions{TTL: longTTL})
 	})
 	return func() { each(c.rest.Get) }
 }

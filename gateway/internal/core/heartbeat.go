@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -53,7 +54,7 @@ func (c *Core) beatOnce(ctx context.Context) bool {
 	now := time.Now()
 	request := &kringv1.HeartbeatRequest{
 		Id: c.config.ID, Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY, Address: c.config.AdvertiseAddress,
-		UnixNanos: now.UnixNano(), Load: &kringv1.Load{InFlight: uint32(max(c.Requests.Used(), 0))},
+		UnixNanos: wallclock.UnixNano(now), Load: &kringv1.Load{InFlight: uint32(max(c.Requests.Used(), 0))},
 		Latency: c.latencies.take(now), NewestLevel: ring.NewestLevel, NearReads: c.zoneReads.recent(c.Client.Stats(), now),
 		Concerns: slices.Concat(c.config.Concerns.Get(), detourConcerns(c.Client.Detours()), c.Admission.concerns(now, &c.Traffic.Meter)),
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -163,7 +164,7 @@ func (at *attempt) run(tasks []*task) error {
 }
 
 func (at *attempt) runPass(tasks []*task, uses []use) error {
-	at.pass, at.env.Now = pass{slots: make(map[string]*slot, len(uses))}, time.Now().UnixMilli()
+	at.pass, at.env.Now = pass{slots: make(map[string]*slot, len(uses))}, wallclock.Now().UnixMilli()
 	for _, t := range tasks {
 		for i := range t.steps {
 			at.covered += sizeOf(t.steps[i].args) // the connection counts what it has received
@@ -332,6 +333,6 @@ func (*attempt) ping(_ *task, args []string) (resp.Value, error) {
 func (*attempt) echo(_ *task, args []string) (resp.Value, error) { return resp.Bulk(args[1]), nil }
 
 func (*attempt) time(*task, []string) (resp.Value, error) {
-	now := time.Now()
+	now := wallclock.Now()
 	return resp.Bulks([]string{strconv.FormatInt(now.Unix(), 10), strconv.Itoa(now.Nanosecond() / 1000)}), nil
 }

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -50,7 +50,7 @@ func (h pageHost) StageFrom() int {
 }
 
 func (h pageHost) Stage(pages []tree.Write, mark string) (uint64, error) {
-	lease := tree.Anchor{Until: time.Now().Add(2 * h.timeout()).UnixMilli(), Key: mark}
+	lease := tree.Anchor{Until: wallclock.Now().Add(2 * h.timeout()).UnixMilli(), Key: mark}
 	options := []client.Option{client.NoDefaultTTL(), client.IfVersion(0)}
 	ops := []client.Op{{Kind: client.OpPut, Key: []byte(mark), Value: lease.Encode(), Options: options}}
 	for _, page := range pages {

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -154,7 +155,7 @@ func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (search time.Durati
 // A mark is empty from the start, unless it is that of staged pages. It then has the form of an anchor that no head names.
 func (s *Sweeper) condemn(ctx context.Context, item *client.Item) (bool, error) {
 	anchor, ok := tree.ParseAnchor(resp.Text(item.Value))
-	if !ok || anchor.Until > time.Now().UnixMilli() {
+	if !ok || anchor.Until > wallclock.Now().UnixMilli() {
 		return len(item.Value) == 0, nil
 	}
 	value, err := s.cluster.Get(ctx, []byte(anchor.Key))
