@@ -31,7 +31,7 @@ type incomingMove struct {
 	started  time.Time
 	phase    kringv1.TransferProgress_Phase
 	snapshot uint64 // bytes received
-	log      uint64
+	log      uint64 // of entries since the last snapshot
 	total    uint64 // of the snapshot, estimated; 0: not known
 }
 
@@ -89,7 +89,7 @@ func (a *moveProgress) begins(id ring.PartitionID, from ring.Replica, bytes uint
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	x := a.open(id, from)
-	x.phase, x.snapshot, x.total = kringv1.TransferProgress_PHASE_SNAPSHOT, 0, bytes
+	x.phase, x.snapshot, x.log, x.total = kringv1.TransferProgress_PHASE_SNAPSHOT, 0, 0, bytes
 }
 
 // takes records that a part of a snapshot has arrived.
@@ -124,7 +124,9 @@ func (a *moveProgress) logged(f *replica.Frame, each func(id ring.PartitionID, b
 		for _, e := range f.Appends[i].Entries {
 			bytes += len(e.Bytes)
 		}
-		x.log += uint64(bytes)
+		if x.phase != kringv1.TransferProgress_PHASE_SNAPSHOT {
+			x.log += uint64(bytes)
+		}
 		if x.phase == kringv1.TransferProgress_PHASE_WAITING {
 			x.phase = kringv1.TransferProgress_PHASE_LOG
 		}

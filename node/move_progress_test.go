@@ -82,3 +82,22 @@ func TestProgressOfASnapshotThatBeginsBeforeTheMapArrives(t *testing.T) {
 	require.Equal(t, kringv1.TransferProgress_PHASE_SNAPSHOT, told[0].Phase)
 	require.EqualValues(t, 70, told[0].BytesDone)
 }
+
+// The leader concludes from the first byte that the sender has counted the cost of the snapshot against its rate.
+func TestEntriesAreNoProgressOfASnapshot(t *testing.T) {
+	self, primary := ring.Replica{Node: "n2", Store: 2}, ring.Replica{Node: "n1", Store: 1}
+	var a moveProgress
+	entry := func() {
+		a.logged(&replica.Frame{Appends: []replica.Append{{Entries: []replica.Encoded{{Bytes: make([]byte, 5)}}}}}, func(ring.PartitionID, int) {})
+	}
+	a.moved(self, []ring.Partition{{Epoch: 1, Primary: primary, Joining: []ring.Replica{self}}})
+	entry()
+	a.begins(0, primary, 100)
+	entry()
+	require.Zero(t, a.tell()[0].BytesDone)
+
+	a.takes(0, 100)
+	a.ends(0, true)
+	entry()
+	require.EqualValues(t, 105, a.tell()[0].BytesDone)
+}
