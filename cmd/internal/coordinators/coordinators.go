@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -20,8 +21,9 @@ import (
 )
 
 const (
-	tryTimeout = 20 * time.Second // for one call to one coordinator; a backup takes the longest
-	pause      = 100 * time.Millisecond
+	tryTimeout    = 20 * time.Second // for one call to one coordinator; a backup takes the longest
+	othersTimeout = 3 * time.Second  // see List; the leader waits 1 s for a coordinator that is cut off
+	pause         = 100 * time.Millisecond
 )
 
 // Client calls the coordinators in turn until one of them answers.
@@ -84,6 +86,39 @@ func CallAccess[Request, Response any](
 	return callAny(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (Response, error) {
 		return method(kringv1.NewAccessServiceClient(conn), ctx, req)
 	})
+}
+
+// List returns the state of each coordinator, as the leader sees it. A coordinator that is cut off answers with its own, older view.
+// List returns such a view only if no other coordinator names a leader.
+func List(ctx context.Context, c *Client) ([]*kringv1.CoordinatorStatus, error) {
+	req := &kringv1.ListCoordinatorsRequest{}
+	first, err := Call(ctx, c, req, kringv1.CoordinatorsServiceClient.ListCoordinators)
+	if err != nil || HasLeader(first.GetCoordinators()) || len(c.conns) == 1 {
+		return first.GetCoordinators(), err
+	}
+	ctx, cancel := context.WithTimeout(ctx, othersTimeout)
+	defer cancel()
+	lists := make(chan []*kringv1.CoordinatorStatus, len(c.conns))
+	for _, conn := range c.conns {
+		go func() {
+			resp, err := kringv1.NewCoordinatorsServiceClient(conn).ListCoordinators(ctx, req)
+			if err != nil {
+				resp = first
+			}
+			lists <- resp.GetCoordinators()
+		}()
+	}
+	for range c.conns {
+		if list := <-lists; HasLeader(list) {
+			return list, nil
+		}
+	}
+	return first.GetCoordinators(), nil
+}
+
+// HasLeader reports whether a result of List is the leader's view.
+func HasLeader(list []*kringv1.CoordinatorStatus) bool {
+	return slices.ContainsFunc(list, (*kringv1.CoordinatorStatus).GetLeader)
 }
 
 // Cluster returns the state of the cluster.

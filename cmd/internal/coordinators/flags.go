@@ -19,7 +19,6 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/system"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -154,12 +153,6 @@ func (f *Flags) FromGateway(ctx context.Context) ([]string, error) {
 		return nil, errors.New("the gateway reaches no coordinator")
 	}
 	return append(up, down...), nil
-}
-
-// List returns the state of each coordinator.
-func List(ctx context.Context, c *Client) ([]*kringv1.CoordinatorStatus, error) {
-	resp, err := Call(ctx, c, &kringv1.ListCoordinatorsRequest{}, kringv1.CoordinatorsServiceClient.ListCoordinators)
-	return resp.GetCoordinators(), err
 }
 
 // Calling makes cmd call do with a client of the coordinators, and returns cmd.

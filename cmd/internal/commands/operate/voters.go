@@ -112,15 +112,14 @@ func waitForVoters(ctx context.Context, cmd *cobra.Command, c *coordinators.Clie
 }
 
 func votersChanged(list []*kringv1.CoordinatorStatus, in, out string) bool {
-	led, voted := false, in == ""
+	voted := in == ""
 	for _, s := range list {
-		led = led || s.GetLeader()
 		voted = voted || s.GetId() == in && s.GetVoter()
 		if out != "" && s.GetId() == out && s.GetMember() {
 			return false
 		}
 	}
-	return led && voted
+	return voted && coordinators.HasLeader(list)
 }
 
 func sayVoters(cmd *cobra.Command, list []*kringv1.CoordinatorStatus, in, out string, warnings []string) error {
