@@ -57,6 +57,7 @@ type cluster struct {
 	join    []string
 	rest    *rest.Client
 	history history
+	unseen  unseen
 
 	trueClocks bool // no wall clock is ever wrong, so that a client can check the moments of expiries
 

@@ -5,6 +5,7 @@ package sim
 import (
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
@@ -23,6 +24,20 @@ const (
 type epochs struct {
 	last []epoch
 	at   time.Time
+}
+
+// unseen has the versions of the partition map that are decided, and that the observer has not read yet.
+type unseen struct{ decidedAt sync.Map }
+
+// see forgets the versions up to this one, and returns the age of the oldest. A gateway that was behind shows them all at once.
+func (u *unseen) see(version uint64) (age time.Duration) {
+	for v, at := range u.decidedAt.Range {
+		if v.(uint64) <= version {
+			age = max(age, time.Since(at.(time.Time)))
+			u.decidedAt.Delete(v)
+		}
+	}
+	return age
 }
 
 type epoch struct{ restores, number uint64 }
@@ -58,8 +73,7 @@ func (e *epochs) note(c *cluster, table *api.Ring) {
 			}
 		}
 	}
-	if most > 0 {
-		passed := time.Since(e.at)
+	if passed := max(time.Since(e.at), c.unseen.see(table.TableVersion)); most > 0 {
 		c.check(cost, float64(most) <= epochsInASecond*max(passed.Seconds(), 1), "%spartition %d has got %d epochs in %v", c.prefix, changed, most, passed)
 	}
 	e.at = time.Now()

@@ -257,3 +257,37 @@ func TestPredictionAfterFreedSpace(t *testing.T) {
 		calmOperations().try(c, "predicted-drain")
 	})
 }
+
+// The leader is cut off, and sends its log to the new coordinator before it notices that. The next leader knows nothing of it.
+func TestLeaderFailsWhileItAddsACoordinator(t *testing.T) {
+	play(t, 3, func(c *cluster) {
+		old := c.of(identity.Coordinator)
+		all := need(ask(c.world, c.rest.Members)).Coordinators
+		leader := c.server(all[slices.IndexFunc(all, func(one api.Coordinator) bool { return one.Leader })].ID)
+		next := c.addCoordinator()
+		c.sleep(noticeWithin)
+		for _, s := range old {
+			if s != leader {
+				c.later = append(c.later, c.network.Cut(leader.ip, s.ip))
+			}
+		}
+		c.kring(words("coordinator add %s --timeout 5s --coordinator %s", next.id, leader.address(grpcPort))...)
+		dir := next.dir
+		c.takeIn(next, words("coordinator add %s", next.id))
+		c.check(progress, next.dir != dir, "the new directory was never refused")
+	})
+}
+
+// Commands ask the first coordinator first. If it is cut off, they must use the leader's view. Without a leader, its own view must do.
+func TestCommandsLookBeyondACutCoordinator(t *testing.T) {
+	play(t, 3, func(c *cluster) {
+		all := c.of(identity.Coordinator)
+		list := words("coordinators -o json --coordinator %s", strings.Join(addressesOf(all, "", grpcPort), ","))
+		for i, leaders := range []int{1, 0} {
+			c.later = append(c.later, c.split(func(s *server) bool { return s == all[i] }))
+			c.sleep(2 * noticeWithin)
+			shown := c.kring(list...).output
+			c.check(truth, strings.Contains(shown, `"c3"`) && strings.Count(shown, `"leader": true`) == leaders, "with %d leaders: %s", leaders, shown)
+		}
+	})
+}

@@ -24,6 +24,7 @@ const (
 type history struct {
 	restored    atomic.Bool  // the coordinators are being restored
 	resetsUntil atomic.Int64 // Unix nanoseconds: after that
+	stalled     atomic.Int64 // Unix nanoseconds: when a partition last waited for restartedWaits. Its watches keep their position meanwhile
 	installs    atomic.Int64 // of snapshots
 
 	mu   sync.Mutex
@@ -46,11 +47,15 @@ func (h *history) noteLoss(node, partition string) {
 func (h *history) mayLack(minInSync int) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	oldest := oldestPosition
+	if time.Since(time.Unix(0, h.stalled.Load())) < oldestPosition {
+		oldest += restartedWaits
+	}
 	for _, nodes := range h.lost {
 		without := map[string]bool{}
 		for _, losses := range []map[string]time.Time{nodes, h.lost[allPartitions]} {
 			for node, at := range losses {
-				if time.Since(at) < oldestPosition {
+				if time.Since(at) < oldest {
 					without[node] = true
 				}
 			}

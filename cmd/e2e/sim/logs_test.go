@@ -48,7 +48,8 @@ type logHandler struct {
 	member  string
 	process *process
 	attrs   []slog.Attr
-	history *history // nil: it is no node
+	history *history // nil: it is no member
+	unseen  *unseen  // the same
 }
 
 func (h logHandler) Enabled(_ context.Context, level slog.Level) bool {
@@ -72,6 +73,9 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 		if r.Message == installed && a.Key == "partition" {
 			h.history.installs.Add(1)
 			h.history.noteLoss(h.member, a.Value.String())
+		}
+		if r.Message == "partitions changed" && a.Key == "version" {
+			h.unseen.decidedAt.Store(a.Value.Uint64(), time.Now())
 		}
 		return true
 	})

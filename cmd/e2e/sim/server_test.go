@@ -196,7 +196,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 	c := s.cluster
 	common := member.Common{
 		ID: s.id, ClusterName: clusterName, Gossip: s.address(gossipPort), Join: c.join, MemoryBytes: 256 << 20,
-		Logger: slog.New(logHandler{logs: c.logs, member: s.String(), process: p, history: &c.history}),
+		Logger: slog.New(logHandler{logs: c.logs, member: s.String(), process: p, history: &c.history, unseen: &c.unseen}),
 	}
 	token := ""
 	if c.security != nil {

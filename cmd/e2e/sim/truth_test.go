@@ -19,6 +19,9 @@ import (
 // noticeWithin is how long the cluster may take to notice a change: twice --hung-after.
 const noticeWithin = 6 * time.Second
 
+// restartedWaits is how long a restarted primary waits for its only other in-sync copy, which may have newer writes.
+const restartedWaits = 5 * time.Minute
+
 // claim compares the cluster with what a command has said. wrong describes the difference. An error means that the cluster has not
 // answered.
 type claim func() (wrong string, err error)
@@ -154,9 +157,9 @@ func (o *observer) look() {
 		return
 	}
 	o.checkOperations(v)
-	// A restarted primary waits so long for its only other in-sync copy, which may have newer writes.
 	if slices.ContainsFunc(v.cluster.Waits, func(w api.Wait) bool { return strings.Contains(w.Remedy, "after 5 minutes") }) {
-		o.announcedWait = 5 * time.Minute
+		o.announcedWait = restartedWaits
+		o.history.stalled.Store(time.Now().UnixNano())
 	}
 	// The leader measures silence from the start of its term, and needs the other coordinators for a decision.
 	within := noticeWithin + time.Since(asked)

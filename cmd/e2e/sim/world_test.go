@@ -178,12 +178,7 @@ func ask[T any](w *world, question func(context.Context) (T, error)) (answer T, 
 // patience is how long anything may take after the last fault. The soak allows the same.
 const patience = 3 * time.Minute
 
-// await repeats missing until it returns nil. If that takes longer than patience, it reports a violation, and never returns.
-func (w *world) await(goal string, missing func() error) {
-	w.awaitLonger(goal, missing, func() time.Duration { return 0 })
-}
-
-// awaitLonger is await with more time.
+// awaitLonger repeats missing until it returns nil. If that takes longer than patience and more, it reports a violation, and never returns.
 func (w *world) awaitLonger(goal string, missing func() error, more func() time.Duration) {
 	began := time.Now()
 	err := missing()
