@@ -19,6 +19,7 @@ func calmOperations() acts {
 	return acts{"operation", map[string]act{
 		"predicted-drain": predictedDrain, "damage-stray-copy": damageStrayCopy, "outrun-move": outrunMove, "repair-beside-move": repairBesideMove,
 		"small-disk-move": smallDiskMove, "beside-dead-node": besideDeadNode, "wrong-time-server": wrongTimeServer,
+		"beside-cut-coordinator": besideCutCoordinator,
 	}}
 }
 
@@ -139,6 +140,30 @@ func besideDeadNode(c *cluster, begun func()) {
 	}).err)
 	powerOn()
 	s.restart()
+}
+
+// besideCutCoordinator keeps a coordinator from the other two, while all other members reach it. Commands must succeed meanwhile.
+func besideCutCoordinator(c *cluster, begun func()) {
+	all := c.of(identity.Coordinator)
+	if len(all) < 3 {
+		return
+	}
+	s := pick(c.world, all...)
+	defer c.hold(all...)()
+	begun()
+	c.say("  of %s", s)
+	for _, other := range all {
+		if other != s {
+			defer c.network.Cut(s.ip, other.ip)()
+			defer c.network.Cut(other.ip, s.ip)()
+		}
+	}
+	c.sleep(noticeWithin)
+	for range 2 {
+		settingOperations().try(c, "limits", "pause-moves", "default-ttl", "token", "read-only")
+		nodeOperations().try(c, "join", "drain", "remove", "weight", "replicas")
+	}
+	c.writeWithin(noticeWithin, "beside the cut-off "+s.id)
 }
 
 // wrongTimeServer makes all wall clocks wrong for a moment. No key may expire for that.
