@@ -152,10 +152,10 @@ func besideCutCoordinator(c *cluster, begun func()) {
 	defer c.hold(all...)()
 	begun()
 	c.say("  of %s", s)
+	var mends []func()
 	for _, other := range all {
 		if other != s {
-			defer c.network.Cut(s.ip, other.ip)()
-			defer c.network.Cut(other.ip, s.ip)()
+			mends = append(mends, c.network.Cut(s.ip, other.ip), c.network.Cut(other.ip, s.ip))
 		}
 	}
 	c.sleep(noticeWithin)
@@ -164,6 +164,9 @@ func besideCutCoordinator(c *cluster, begun func()) {
 		nodeOperations().try(c, "join", "drain", "remove", "weight", "replicas")
 	}
 	c.writeWithin(noticeWithin, "beside the cut-off "+s.id)
+	for _, mend := range mends {
+		mend()
+	}
 }
 
 // wrongTimeServer makes all wall clocks wrong for a moment. No key may expire for that.

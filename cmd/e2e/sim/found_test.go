@@ -291,3 +291,26 @@ func TestCommandsLookBeyondACutCoordinator(t *testing.T) {
 		}
 	})
 }
+
+// A client has overwritten a value, so only a stray copy has that version. Its damage ends with the deletion of that copy.
+func TestCheckWaitsForAStrayValue(t *testing.T) {
+	play(t, 1, func(c *cluster) {
+		overwrite := func() {
+			for i := range hotKeys {
+				c.writeHot(i)
+			}
+		}
+		overwrite()
+		c.replace(c.server(c.write(hotTag, "").Node)) // a snapshot creates value files
+		c.heal()
+		s := c.servers[len(c.servers)-1]
+		c.insist(words("drain %s --wait", s.id))
+		overwrite()
+		for range 4 {
+			must(s.files.Remove(flipBit(s.files, ".val", c.random))) // a check reads the values of a stray copy only if their file is gone
+		}
+		r := c.kring("check", "--wait")
+		c.check(progress, r.err() == nil, "kring check fails: %s", r.output)
+		c.check(progress, c.logs.take(s.id)["damaged data cannot be repaired now; the node continues, and tries again"] > 0, "%s has found no damage", s)
+	})
+}

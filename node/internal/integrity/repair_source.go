@@ -23,6 +23,10 @@ const repairCallTimeout = 5 * time.Second
 // errStray means that a damaged copy gets no more entries, so the newer records of other replicas do not fit it.
 var errStray = errors.New("this copy is no longer in use; the repair continues when the node has deleted it, or has joined the partition again")
 
+func isStray(p *ring.Partition, self ring.Replica) bool {
+	return !p.IsInSync(self) && !p.IsJoining(self)
+}
+
 // repairSource fetches data from other nodes during one attempt of a repair. It makes one call at a time.
 type repairSource struct {
 	node    *Config
@@ -83,6 +87,8 @@ func (s *repairSource) Value(ctx context.Context, v repair.Value) ([]byte, error
 	switch {
 	case len(open) == 0:
 		return nil, repair.ErrLost
+	case isStray(p, self):
+		return nil, errStray
 	case len(failures) == 0:
 		return nil, fmt.Errorf("in-sync replica %s is down", open[0].Node)
 	}
@@ -108,7 +114,7 @@ func (s *repairSource) Range(ctx context.Context, r repair.Range) (page repair.P
 		return page, fmt.Errorf("partition %d cannot be repaired here", r.Partition)
 	}
 	self := s.node.Self()
-	others, stray := othersInSync(t, p, self), !p.IsInSync(self) && !p.IsJoining(self)
+	others, stray := othersInSync(t, p, self), isStray(p, self)
 	failure, old := errors.New("no other replica is in sync"), 0
 	for _, m := range others {
 		page, err = s.rangeFrom(ctx, m, r, stray)
