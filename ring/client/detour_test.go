@@ -177,7 +177,7 @@ func (b *brokenPath) declareDown() {
 	b.coordinator.set(&next)
 }
 
-// Nothing checks a relayed connection after its detour, so it would fail for good when the relay leaves.
+// Nothing checks a relayed connection after its detour, so it would fail permanently when the relay leaves.
 func TestRelayedConnectionEndsWithItsDetour(t *testing.T) {
 	t.Parallel()
 	b := newBrokenPath(t)
