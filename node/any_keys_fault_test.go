@@ -391,6 +391,30 @@ func TestVirtualManyReadsOfALargeValue(t *testing.T) {
 	})
 }
 
+// TestVirtualLockDelaysNoOtherKey: reads that wait for a lock do not hold up a read of another key on the same connection.
+func TestVirtualLockDelaysNoOtherKey(t *testing.T) {
+	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
+		stopped, resume := c.stopAt(entry.OpDecide)
+		calls := []chan error{c.transfer()}
+		<-stopped
+		for range 8 {
+			calls = append(calls, inBackground(func() error {
+				_, err := c.cl.Get(t.Context(), c.b)
+				return err
+			}))
+		}
+		c.pass(100 * time.Millisecond)
+		since := time.Now()
+		_, err := c.cl.Get(t.Context(), keyIn(otherPartition, "free"))
+		require.ErrorIs(t, err, client.ErrNotFound)
+		require.Less(t, time.Since(since), 10*time.Millisecond)
+		resume()
+		for _, done := range calls {
+			require.NoError(t, <-done)
+		}
+	})
+}
+
 // TestVirtualBackupWaitsForTransactions: no exact position lies between the entries of a transaction.
 func TestVirtualBackupWaitsForTransactions(t *testing.T) {
 	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {

@@ -2,6 +2,8 @@ package client
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -65,10 +67,55 @@ func TestRequestsGatherWhileOthersAreUnanswered(t *testing.T) {
 	})
 }
 
+// TestNoRequestIsHeldForLong sends random reads and writes to a node that leaves many unanswered. Neither silence nor the frames
+// of the other lane may prolong a hold.
+func TestNoRequestIsHeldForLong(t *testing.T) {
+	ops := []kringv1.Op{kringv1.Op_OP_GET, kringv1.Op_OP_PUT}
+	for seed := range uint64(20) {
+		synctest.Test(t, func(t *testing.T) {
+			rng, s := rand.New(rand.NewPCG(seed, 0)), newScript(t)
+			s.sendMany(t, ops[0], 1)
+			one := s.next()
+			queued := map[kringv1.Op][]time.Time{ops[0]: {time.Now()}}
+			var unanswered []*kringv1.Request
+			var longest time.Duration
+			receive := func(d time.Duration) {
+				for end := time.After(d); ; {
+					select {
+					case f := <-one.frames:
+						for _, r := range f.GetRequests() {
+							longest = max(longest, time.Since(queued[r.GetOp()][0]))
+							queued[r.GetOp()] = queued[r.GetOp()][1:]
+						}
+						unanswered = append(unanswered, f.GetRequests()...)
+					case <-end:
+						return
+					}
+				}
+			}
+			for range 200 {
+				op, count := ops[rng.IntN(2)], 1+rng.IntN(8)
+				s.sendMany(t, op, count)
+				queued[op] = append(queued[op], slices.Repeat([]time.Time{time.Now()}, count)...)
+				receive(time.Duration(rng.ExpFloat64() * float64(holdAtMost) / 2))
+				if rng.IntN(8) == 0 {
+					n := rng.IntN(len(unanswered) + 1)
+					one.answer(unanswered[:n]...)
+					unanswered = unanswered[n:]
+				}
+			}
+			receive(time.Second)
+			require.Equal(t, holdAtMost, longest, "seed %d", seed)
+			require.Empty(t, slices.Concat(queued[ops[0]], queued[ops[1]]), "seed %d", seed)
+		})
+	}
+}
+
 // TestLanesTakeTurns checks that neither lane starves if the other has more requests than frames can hold.
 func TestLanesTakeTurns(t *testing.T) {
 	for full, other := range map[int]int{laneReads: laneWrites, laneWrites: laneReads} {
 		s := newBatchStream("n1", nil, time.Minute, new(atomic.Uint64))
+		s.mu.Lock()
 		for range 3 * frameRequests {
 			s.lanes[full].push(&waiter{bytes: 1})
 		}
@@ -78,6 +125,7 @@ func TestLanesTakeTurns(t *testing.T) {
 			s.frame.Requests = s.frame.Requests[:0]
 		}
 		require.Zero(t, s.lanes[other].queued)
+		s.mu.Unlock()
 	}
 }
 

@@ -68,10 +68,8 @@ type batchStream struct {
 	refusing  *kverr.Error // set while the stream is closed and will not reopen soon, and permanently once run ends
 	expiry    *time.Timer  // calls expire at expires; nil until it is needed
 	expires   time.Time    // zero: not set
-	patience  *time.Timer  // calls lose; nil until it is needed
+	patience  *time.Timer  // calls endHolds; nil until it is needed
 	holding   bool         // patience is running
-	heldSince time.Time    // when the sender last went to sleep with requests in the queue
-	impatient bool         // the next frame takes all queued requests, due or not
 
 	// encoding is held from when the sender takes waiters until it has encoded their frame, because it reads them in
 	// that time. It is locked with mu held. Callers that leave early lock and unlock it before they reuse their key and
@@ -295,7 +293,6 @@ func (s *batchStream) take() (frame any, ok bool, err error) {
 	}
 	if n := s.gather(); n == 0 {
 		s.sleeping = true
-		s.hold()
 		s.mu.Unlock()
 		return nil, true, nil
 	}
@@ -322,10 +319,8 @@ func (s *batchStream) gather() int {
 	for i := range s.lanes {
 		n := (i + s.turn) % laneCount
 		l := &s.lanes[n]
-		if !s.impatient && !l.due() {
-			continue
-		}
-		for w := l.first; w != nil && s.fits(w, bytes); w = l.first {
+		due := l.due()
+		for w := l.first; due && w != nil && s.fits(w, bytes); w = l.first {
 			if now.IsZero() {
 				now = time.Now()
 			}
@@ -340,8 +335,8 @@ func (s *batchStream) gather() int {
 			bytes += w.bytes
 			s.frame.Requests = append(s.frame.Requests, &w.request)
 		}
+		s.hold(l)
 	}
-	s.impatient = false
 	return len(s.frame.Requests)
 }
 

@@ -327,6 +327,8 @@ func TestLeavingAfterTheAnswerTakesTheAnswer(t *testing.T) {
 
 func TestFramesAndWindowAreBounded(t *testing.T) {
 	s := newBatchStream("n1", nil, time.Minute, new(atomic.Uint64))
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	deadline := time.Now().Add(time.Minute)
 	push := func(n, bytes int) {
 		for range n {
@@ -334,7 +336,7 @@ func TestFramesAndWindowAreBounded(t *testing.T) {
 		}
 	}
 	gather := func() int {
-		s.impatient = true
+		s.lanes[laneWrites].overdue = true
 		n := s.gather()
 		s.frame.Requests = s.frame.Requests[:0]
 		return n

@@ -106,8 +106,8 @@ const (
 	fewOnWire = 4
 	// manyBytes is how many queued bytes of keys and values justify a frame.
 	manyBytes = 16 << 10
-	// holdAtMost is how long a request waits for others to join. It matters if no answers arrive, while a partition has
-	// no primary.
+	// holdAtMost is how long a request waits for others to join. It matters if no answers arrive, for example
+	// because the unanswered requests wait for a lock.
 	holdAtMost = 5 * time.Millisecond
 	// sparseGap is the mean time between requests from which they do not wait. Over a long distance, many are unanswered
 	// although few would join in a hold.
@@ -122,6 +122,10 @@ type lane struct {
 	bytes  int  // of their keys and values
 	onWire int  // requests that were sent and not answered
 	urgent bool // its requests never wait
+
+	// A hold ends when the queue is empty.
+	heldSince time.Time // zero: no hold
+	overdue   bool      // the hold has lasted for holdAtMost
 
 	last time.Time     // when a request was last sent
 	gap  time.Duration // the recent mean of the time between two requests
@@ -154,6 +158,9 @@ func (l *lane) remove(w *waiter) {
 	l.queue.remove(w)
 	l.queued--
 	l.bytes -= w.bytes
+	if l.empty() {
+		l.heldSince, l.overdue = time.Time{}, false
+	}
 }
 
 // noteSent counts a request that has entered a frame.
@@ -165,7 +172,7 @@ func (l *lane) noteSent(now time.Time) {
 
 // due reports whether the lane has requests to send now.
 func (l *lane) due() bool {
-	return l.queued > 0 && (l.urgent || l.gap >= sparseGap || l.onWire < fewOnWire || l.queued >= l.onWire || l.bytes >= manyBytes)
+	return l.queued > 0 && (l.urgent || l.overdue || l.gap >= sparseGap || l.onWire < fewOnWire || l.queued >= l.onWire || l.bytes >= manyBytes)
 }
 
 // lane returns the lane of w. Called with mu held.
@@ -186,41 +193,47 @@ func (s *batchStream) idle() bool {
 
 // due reports whether the sender has something to do. Called with mu held.
 func (s *batchStream) due() bool {
-	return s.impatient || s.lanes[laneReads].due() || s.lanes[laneWrites].due() || s.lanes[laneReserved].due()
+	return s.lanes[laneReads].due() || s.lanes[laneWrites].due() || s.lanes[laneReserved].due()
 }
 
-// hold limits how long queued requests wait if they are not due. The sender calls it before it sleeps, with mu held.
-func (s *batchStream) hold() {
-	if s.idle() {
+// hold limits how long the requests in l wait. Whoever leaves requests in a lane that is not due must call it, with mu held.
+func (s *batchStream) hold(l *lane) {
+	if l.empty() || !l.heldSince.IsZero() {
 		return
 	}
-	s.heldSince = time.Now()
+	l.heldSince = time.Now()
 	switch {
 	case s.holding:
-		return // the timer runs for an earlier hold, and lose will set it again
+		return // the timer runs for an earlier hold, and endHolds will set it again
 	case s.patience == nil:
-		s.patience = time.AfterFunc(holdAtMost, s.lose)
+		s.patience = time.AfterFunc(holdAtMost, s.endHolds)
 	default:
 		s.patience.Reset(holdAtMost)
 	}
 	s.holding = true
 }
 
-// lose ends a hold that has lasted long enough.
-func (s *batchStream) lose() {
+// endHolds ends the holds that have lasted long enough.
+func (s *batchStream) endHolds() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.holding = false
-	if !s.sleeping || s.idle() {
-		return
+	next := holdAtMost
+	for i := range s.lanes {
+		l := &s.lanes[i]
+		if l.heldSince.IsZero() {
+			continue
+		}
+		if left := holdAtMost - time.Since(l.heldSince); left > 0 {
+			s.holding, next = true, min(next, left)
+		} else {
+			l.overdue = true
+			s.rouse()
+		}
 	}
-	if left := holdAtMost - time.Since(s.heldSince); left > 0 {
-		s.holding = true
-		s.patience.Reset(left)
-		return
+	if s.holding {
+		s.patience.Reset(next)
 	}
-	s.impatient = true
-	s.rouse()
 }
 
 // do sends w and waits for its answer. When do returns, the stream no longer refers to w and reads neither its key nor
@@ -254,6 +267,8 @@ func (s *batchStream) enqueue(w *waiter) *kverr.Error {
 	s.expireWith(w)
 	if l.due() {
 		s.rouse()
+	} else {
+		s.hold(l)
 	}
 	return nil
 }
