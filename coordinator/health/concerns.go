@@ -149,6 +149,9 @@ func (l *list) addNode(in *Input, id ring.NodeID) {
 	l.addReported(name, &n.Member)
 	const moreSpace = "free space on its disk, delete keys, or add a node"
 	switch free := n.Load.GetDiskFreeBytes() >> 20; {
+	case in.State.Table.Member(id).Full && free > 0 && !n.Load.GetDiskFull():
+		l.addByCopies(in, id, concern.DiskFull, concern.DiskLow, "if this lasts for a minute, free more space on its disk, or add a node",
+			fmt.Sprintf("had a full disk, and now has %d MiB left: partitions continue without it until enough space stays free", free))
 	case in.State.Table.Member(id).Full:
 		l.addByCopies(in, id, concern.DiskFull, concern.DiskLow, "free space on its disk, or add a node",
 			fmt.Sprintf("has a full disk, with %d MiB left: partitions continue without it, and its copies move where there is room", free))

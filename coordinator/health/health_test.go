@@ -205,6 +205,21 @@ func TestEveryKindOfConcern(t *testing.T) {
 	require.Empty(t, find(c), "a node that is down is no broken path")
 }
 
+// The partition map calls a node full until its free space has lasted. The status must not ask for space that is there.
+func TestFreedDiskIsNotCalledFull(t *testing.T) {
+	for want, load := range map[string]*kringv1.Load{
+		"has a full disk, with 3 MiB left":            {DiskFull: true, DiskFreeBytes: 3 << 20},
+		"had a full disk, and now has 10240 MiB left": {DiskFreeBytes: 10 << 30},
+	} {
+		c := healthy()
+		c.State.Table.Member("n2").Full, c.Nodes["n2"] = true, Node{Load: load}
+		found := Concerns(&c.Input, nil)
+		require.Len(t, found, 1)
+		require.EqualValues(t, concern.DiskFull, found[0].GetKind())
+		require.Contains(t, found[0].GetReason(), want)
+	}
+}
+
 func checkEvents(t *testing.T, found []*kringv1.Concern, began time.Time) {
 	t.Helper()
 	var j, successor Journal
