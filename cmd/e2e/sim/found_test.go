@@ -258,7 +258,8 @@ func TestPredictionAfterFreedSpace(t *testing.T) {
 	})
 }
 
-// The leader is cut off, and sends its log to the new coordinator before it notices that. The next leader knows nothing of it.
+// The leader is cut off, and sends its log to the new coordinator before it notices that. The next leader knows nothing of it,
+// and must still accept that directory.
 func TestLeaderFailsWhileItAddsACoordinator(t *testing.T) {
 	play(t, 3, func(c *cluster) {
 		old := c.of(identity.Coordinator)
@@ -272,9 +273,7 @@ func TestLeaderFailsWhileItAddsACoordinator(t *testing.T) {
 			}
 		}
 		c.kring(words("coordinator add %s --timeout 5s --coordinator %s", next.id, leader.address(grpcPort))...)
-		dir := next.dir
-		c.takeIn(next, words("coordinator add %s", next.id))
-		c.check(progress, next.dir != dir, "the new directory was never refused")
+		c.insist(words("coordinator add %s", next.id))
 	})
 }
 

@@ -148,19 +148,6 @@ func (c *cluster) addCoordinator() *server {
 	return s
 }
 
-// takeIn repeats a command that adds a coordinator. If a failed leader has written to the new directory, the operator empties it.
-func (c *cluster) takeIn(next *server, args []string) {
-	c.await("kring "+strings.Join(args, " ")+" succeeds", func() error {
-		r := c.kring(args...)
-		if strings.Contains(r.output, "has a directory that was used before") {
-			next.kill()
-			next.emptyDisk()
-			next.start()
-		}
-		return r.err()
-	})
-}
-
 func replaceCoordinator(c *cluster, begun func()) {
 	c.soon()
 	old, release := c.take(identity.Coordinator)
@@ -175,7 +162,7 @@ func replaceCoordinator(c *cluster, begun func()) {
 	next := c.addCoordinator()
 	defer c.hold(next)()
 	old.mayEnd++
-	c.takeIn(next, words("coordinator replace %s %s", old.id, next.id))
+	c.insist(words("coordinator replace %s %s", old.id, next.id))
 	c.retire(old)
 	c.updateJoin()
 	// The manual leaves --join for the next start. But a member that has not yet reached any other finds the cluster only through it.
@@ -227,7 +214,7 @@ func (c *cluster) loseCoordinators(begun func(), fromBackup bool) {
 	first.start()
 	for range old[1:] {
 		next := c.addCoordinator()
-		c.takeIn(next, words("coordinator add %s", next.id))
+		c.insist(words("coordinator add %s", next.id))
 	}
 	c.updateJoin()
 	restoring := first.trouble() // until all nodes have answered, the coordinators send no partition map

@@ -51,6 +51,7 @@ type Options struct {
 
 // Group is this coordinator's part of the raft group: raft with its network and its log. It is safe for concurrent use.
 type Group struct {
+	id      raft.ServerID
 	raft    *raft.Raft
 	votes   *votes   // raft's network
 	network *stream  // below votes
@@ -94,7 +95,7 @@ func Start(cfg *Options, d *Disk, m raft.FSM) (*Group, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("coordinator: raft: %w", err), v.Close())
 	}
-	g := &Group{raft: r, votes: v, network: network, log: d.log, logger: cfg.Logger}
+	g := &Group{id: rc.LocalID, raft: r, votes: v, network: network, log: d.log, logger: cfg.Logger}
 	g.meet = func() {
 		// Raft's main goroutine refuses an empty configuration in every state. Its answer shows that it has finished
 		// its earlier work.

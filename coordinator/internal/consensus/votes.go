@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -179,7 +180,8 @@ func (g *Group) GrantVote() { g.votes.has.Store(true) }
 // RefusedVotes returns how many requests for its vote this coordinator has refused because it had none.
 func (g *Group) RefusedVotes() uint64 { return g.votes.refused.Load() }
 
-// CaughtUp reports whether a follower without a vote holds everything that was decided when it last heard a leader.
+// CaughtUp reports whether a follower without a vote holds everything that was decided when it last heard a leader,
+// including its own addition.
 func (g *Group) CaughtUp() bool {
 	stats := g.raft.Stats()
 	entry, err := strconv.ParseUint(stats["last_log_term"], 10, 64)
@@ -187,5 +189,26 @@ func (g *Group) CaughtUp() bool {
 		return false
 	}
 	snapshot, err := strconv.ParseUint(stats["last_snapshot_term"], 10, 64)
-	return err == nil && g.votes.caughtUp(g.raft.LastIndex(), max(entry, snapshot))
+	return err == nil && g.votes.caughtUp(g.raft.LastIndex(), max(entry, snapshot)) && g.added()
+}
+
+// added reports whether the addition of this coordinator is decided. A leader sends its log before that. If it then fails, the next
+// leader may not know this coordinator, and accepts its directory only if that has never had a vote.
+func (g *Group) added() bool {
+	servers, err := g.Servers()
+	i := slices.IndexFunc(servers, func(s raft.Server) bool { return s.ID == g.id })
+	if err != nil || i < 0 {
+		return false
+	}
+	if servers[i].Suffrage == raft.Voter { // only a decided member is promoted, and an undecided change may need its vote
+		return true
+	}
+	index, err := g.log.LastIndex()
+	for ; err == nil && index > g.raft.CommitIndex(); index-- {
+		var undecided raft.Log
+		if err = g.log.GetLog(index, &undecided); undecided.Type == raft.LogConfiguration {
+			return false
+		}
+	}
+	return err == nil
 }
