@@ -20,12 +20,12 @@ func detourConcerns(detours []client.Detour) (out []*kringv1.Concern) {
 			relayed = append(relayed, string(d.Node)+" only through "+string(d.Via))
 		}
 	}
-	const remedy = "check the network between them"
 	if len(cut) > 0 {
+		const remedy = "check that each node runs, and then the network" // the map does not say whether a draining node is down
 		out = append(out, concern.New(concern.GatewayPath, remedy, "cannot reach %s, and no node relays the requests", strings.Join(cut, ", ")))
 	}
 	if len(relayed) > 0 {
-		out = append(out, concern.New(concern.Detour, remedy, "reaches %s", strings.Join(relayed, ", ")))
+		out = append(out, concern.New(concern.Detour, "check the network between them", "reaches %s", strings.Join(relayed, ", ")))
 	}
 	return out
 }
