@@ -21,7 +21,8 @@ func TestBatch(t *testing.T) {
 	thread := func() {
 		ready := make(chan struct{})
 		go func() {
-			runtime.LockOSThread() // never unlocked, so the goroutine has its own thread
+			runtime.LockOSThread()
+			defer runtime.UnlockOSThread() // otherwise the thread would end while the next run lists it
 			close(ready)
 			<-done
 		}()

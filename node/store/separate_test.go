@@ -115,7 +115,8 @@ func TestValuesWaitForTheLevel(t *testing.T) {
 	l.fill(50, 1)
 	_, err := fs.Stat(valuesDir)
 	require.Error(t, err, "older releases must be able to open the directory")
-	require.Greater(t, fileBytes(t, fs, "node/data", ".sst"), int64(50*largeBytes))
+	// A compaction may replace the tables during one count.
+	await.Until(t, "the tables hold the values", func() bool { return fileBytes(t, fs, "node/data", ".sst") > 50*largeBytes })
 
 	require.NoError(t, l.SetSettings(withValueFiles))
 	l.fill(100, 2)
@@ -131,7 +132,7 @@ func TestValuesWaitForTheLevel(t *testing.T) {
 type countingFS struct {
 	vfs.FS
 	read, written atomic.Int64
-	reads         atomic.Int64
+	spanned       atomic.Int64 // bytes of the reads that cover more than four large values
 	created       atomic.Int64 // segments of the log
 }
 
@@ -163,7 +164,9 @@ func (c *countingFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, 
 
 func (f countingFile) ReadAt(b []byte, offset int64) (int, error) {
 	f.fs.read.Add(int64(len(b)))
-	f.fs.reads.Add(1)
+	if len(b) > 4*largeBytes {
+		f.fs.spanned.Add(int64(len(b)))
+	}
 	return f.File.ReadAt(b, offset)
 }
 
@@ -262,20 +265,20 @@ func TestCollectorFreesSpace(t *testing.T) {
 	}
 }
 
-// TestRewriteReadsManyValuesAtOnce matters for data that is not cached.
+// TestRewriteReadsManyValuesAtOnce matters for data that is not cached. It does not count the reads of single values, because each
+// round in the background samples some.
 func TestRewriteReadsManyValuesAtOnce(t *testing.T) {
 	fs := &countingFS{FS: newQuotaFS(1 << 30)}
 	l := newLarge(t, largeOptions(fs))
 	l.fill(300, 1)
-	require.NoError(t, store.Collect(l.Store)) // it samples each file once
+	before, held := fs.spanned.Load(), l.valueBytes()
 	for i := 0; i < 300; i += 2 {
 		l.put(largeKey(i), "")
 	}
-	before, held := fs.reads.Load(), l.valueBytes()
 	require.NoError(t, l.Flush())
 	require.NoError(t, store.Collect(l.Store))
 	require.Less(t, l.valueBytes(), held*3/4)
-	require.Less(t, fs.reads.Load()-before, int64(50), "of 150 values")
+	require.Greater(t, fs.spanned.Load()-before, held/2, "to free a quarter, it must read half of the files")
 	l.requireAll(l, 5)
 }
 

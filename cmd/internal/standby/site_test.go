@@ -236,11 +236,11 @@ type process struct {
 }
 
 func (p *process) call(ctx context.Context, effect func() error) error {
-	if ctx.Err() != nil || p.dead.Load() {
-		return errCut
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if ctx.Err() != nil || p.dead.Load() { // under the lock, so that no call follows the test's next step after a kill
+		return errCut
+	}
 	p.late = slices.DeleteFunc(p.late, func(req *kringv1.ApplyChangesRequest) bool {
 		return req.GetFence() < p.obeyed.Number || p.random.IntN(10) == 0 && p.applyChanges(req) == nil
 	})
