@@ -206,7 +206,8 @@ func (g *Group) added() bool {
 	index, err := g.log.LastIndex()
 	for ; err == nil && index > g.raft.CommitIndex(); index-- {
 		var undecided raft.Log
-		if err = g.log.GetLog(index, &undecided); undecided.Type == raft.LogConfiguration {
+		err = g.log.GetLog(index, &undecided)
+		if undecided.Type == raft.LogConfiguration {
 			return false
 		}
 	}
