@@ -119,7 +119,7 @@ func (p *Page) Until(expression string) time.Duration {
 		look()
 	})`, (patience/2).Milliseconds(), expression), &so)
 	if !so {
-		p.t.Fatalf("not in time: %s\nThe page:\n%s", expression, p.Text("body"))
+		p.t.Fatalf("not in time: %s\nFaults: %q\nThe page:\n%s", expression, p.Faults(), p.Text("body"))
 	}
 	return time.Since(began)
 }

@@ -1,15 +1,21 @@
 package netns
 
 import (
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 )
 
 func TestCuts(t *testing.T) {
 	if err := Possible(); err != nil {
 		t.Skip(err)
 	}
+	// If the machine's interfaces change, Chromium aborts its requests in the tests of other packages. So the bridge gets a
+	// namespace of its own, which ends with this thread.
+	runtime.LockOSThread()
+	require.NoError(t, unix.Unshare(unix.CLONE_NEWNET))
 	n, err := New([]string{"a", "b", "c"})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
