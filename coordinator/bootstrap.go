@@ -167,6 +167,7 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 
 func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	s := c.cfg.settings("")
+	joined := c.cfg.Gossip.Joined() // before Members, so that the list has everyone whom the join has found
 	members := c.cfg.Gossip.Members()
 	settings := fmt.Sprintf("%d %d %d", s.Partitions, s.Replicas, s.MinInSync)
 	if c.cfg.GroupSize > 0 { // without it, the text is that of older releases
@@ -178,7 +179,7 @@ func (c *Coordinator) bootstrapStep(waited time.Duration) error {
 	}
 	// The census of a single coordinator is complete immediately. If this coordinator has addresses to join, it must
 	// look for others there before it founds a cluster.
-	if census.waiting == "" && c.cfg.BootstrapCoordinators == 1 && !c.cfg.Gossip.Joined() && waited < aloneJoinGrace {
+	if census.waiting == "" && c.cfg.BootstrapCoordinators == 1 && !joined && waited < aloneJoinGrace {
 		census.waiting = "an answer from the addresses in --join"
 	}
 	if census.waiting == "" {
