@@ -50,9 +50,11 @@ func (c *Core) askEnds(p *partition) bool {
 }
 
 // continuesWait reports whether the wait for silent replicas continues in config, in which this node is the primary again. Otherwise each
-// new joiner would restart Config.EndPatience. A new epoch forgets the reports, so none of them may speak against this log.
+// new joiner would restart Config.EndPatience, even between the end of the wait and the opening. A new epoch forgets the reports, so
+// none of them may speak against this log.
 func (p *partition) continuesWait(config *ring.Partition) bool {
-	return p.asksEnds && config.Epoch == p.config.Epoch.Next() && slices.Equal(config.InSync, p.config.InSync) &&
+	begun := p.role == roleOpening && p.end().epoch == p.config.Epoch
+	return (p.asksEnds || begun) && config.Epoch == p.config.Epoch.Next() && slices.Equal(config.InSync, p.config.InSync) &&
 		p.furthest() == nil && p.provenOld() == nil
 }
 

@@ -78,6 +78,12 @@ func TestSetBackPrimaryWaitsForThoseThatStartLater(t *testing.T) {
 	r.configure(r.of(5, []int{0, 1}, []int{2}), 0, 2)
 	r.pass(2 * time.Second)
 	require.Equal(t, "1@1 2@1 3@5", r.log(0), "the next epoch continues the wait, and n2 is taken for lost")
+	r.configure(r.of(6, []int{0, 1}, []int{2}), 0, 2)
+	r.pass(2 * time.Second)
+	require.Equal(t, "1@1 2@1 3@5 4@6", r.log(0), "an epoch before the opening does not repeat a wait that has ended")
+	r.configure(r.of(8, []int{0, 1}, []int{2}), 0, 2)
+	r.pass(time.Minute)
+	require.Equal(t, "1@1 2@1 3@5 4@6", r.log(0), "n2 may have been the primary of epoch 7")
 }
 
 // TestRunningFollowerAsksNobody checks that a failover to a replica that has not restarted takes no additional round
