@@ -18,9 +18,9 @@ If several nodes must go, name them all. One operation plans them together, so n
 func newDrain() *cobra.Command {
 	return operate{
 		use: "drain NODE...", short: "Move all copies off a node", least: 1, most: ring.MaxMembers, what: "NODE",
-		long: `Move all copies of NODE to other nodes. NODE remains a member. You can then stop it, remove it, or return its share
-with "kring undrain". Each copy is complete on another node before NODE deletes it. The command fails if too few
-other nodes are up for the number of copies.` + severalHelp,
+		long: `Move all copies of NODE to other nodes. NODE remains a member. You can then remove it, or return its share
+with "kring undrain". If you only stop it, it counts as down, also in alerts. Each copy is complete on another node
+before NODE deletes it. The command fails if too few other nodes are up for the number of copies.` + severalHelp,
 		example: "  kring drain n3 --dry-run\n  kring drain n3 --wait\n  kring drain n4 n5 --wait",
 		request: nodeRequest("drain"),
 	}.command()

@@ -113,8 +113,8 @@ const limitsHelp = `Change the limits of moves, even of running ones. Limits tha
 command prints the limits.
 
 Rates are in bytes a second: 20M is 20 MiB. The throttle (--guard) slows moves down while the clients' p99 latency is
-above --guard-p99. 0 means 3 times the p99 before the moves began, at least 20 ms. Re-replication of partitions with too
-few copies slows down only above twice that limit, and never below --repair-floor.
+above --guard-p99. 0 means 3 times the usual p99, at least 20 ms. The usual p99 is measured before the moves begin,
+and adjusts while they run. Re-replication slows down only above twice that limit, and never below --repair-floor.
 
 A move exceeds --node-rate if it could not otherwise gain on the writes to its partition, or would fill its sender's disk.`
 
