@@ -69,7 +69,7 @@ func (f *figures) show(t *testing.T) {
 // atMost records a goal that is an upper bound.
 func atMost(t *testing.T, name, figure string, result, goal float64) {
 	t.Helper()
-	sheet.Goal(t, name, figure, fmt.Sprintf("%.2f", result), fmt.Sprintf("≤ %g", goal), result <= goal)
+	sheet.Goal(t, name, figure, fmt.Sprintf("%.3f", result), fmt.Sprintf("≤ %g", goal), result <= goal)
 }
 
 func median(rates []float64) float64 { return slices.Sorted(slices.Values(rates))[len(rates)/2] }
