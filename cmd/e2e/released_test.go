@@ -75,6 +75,16 @@ func TestChangelogHasTheReleases(t *testing.T) {
 	require.Equal(t, append([]string{"Unreleased"}, names...), headings)
 }
 
+// The guides describe commands and flags that older releases lack.
+func TestDeploymentInstallsTheNewestRelease(t *testing.T) {
+	text, err := os.ReadFile("../../docs/deploy.md")
+	require.NoError(t, err)
+	all := releases(t)
+	checkouts := regexp.MustCompile(`git checkout [\w.-]+`).FindAllString(string(text), -1)
+	require.Equal(t, []string{"git checkout " + all[len(all)-1].name}, checkouts,
+		"docs/deploy.md must install the last release of .ci/releases.txt")
+}
+
 // releasedBinary returns the binary of a release, built from the repository's history. Its source is beside it, in "source".
 func releasedBinary(t *testing.T, r release) string {
 	t.Helper()

@@ -33,38 +33,38 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
-		section: unreleased, words: "A header is refused only if", reason: "the release refused the whole request",
+		section: "3ccf2dbb", words: "A header is refused only if", reason: "the release refused the whole request",
 		was: `^answer: 400 [^\n]*(would not be stored|Kring-TTL is a header|Content-Range: a value|have no effect here)`,
 	},
 	{
-		section: unreleased, words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "the release refused it",
+		section: "3ccf2dbb", words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "the release refused it",
 		was: `is given twice|_base64=?, not both|have a name twice|must be \* or a list`,
 	},
 	{
-		section: unreleased, words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "likewise, in an answer without a body",
+		section: "3ccf2dbb", words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "likewise, in an answer without a body",
 		request: `^HEAD .*with a repeated parameter`, was: `^answer: 400`,
 	},
 	{
-		section: unreleased, words: "A line of a batch may have fields that cannot change its result", reason: "the release refused the line",
+		section: "3ccf2dbb", words: "A line of a batch may have fields that cannot change its result", reason: "the release refused the line",
 		was: `(value|expires) is for put only|by is for incr only|ttl is for put, incr|complete and keys are for|only put stores|give ttl or expires`,
 	},
 	{
-		section: unreleased, words: "also succeeds if the key is gone", reason: "the key is absent, as the line asks, and no newer version is at risk",
+		section: "3ccf2dbb", words: "also succeeds if the key is gone", reason: "the key is absent, as the line asks, and no newer version is at risk",
 		request: `"op":"delete"[^\n]*"version"|listing [^\n]*"op":"delete"`, was: `does not exist[^\n]*precondition_failed`,
 	},
 	{
-		section: unreleased, words: "also succeeds if the key is gone", reason: "the line writes nothing, so it has no version and nothing to replay",
+		section: "3ccf2dbb", words: "also succeeds if the key is gone", reason: "the line writes nothing, so it has no version and nothing to replay",
 		request: `Idempotency-Key.*("op":"delete"[^\n]*"version"|listing [^\n]*"op":"delete")`, change: `body\d\.(version|replayed): .* → absent`,
 	},
 	{
-		section: unreleased, words: "The puts of a batch store its `Kring-Meta-*`", reason: "a release either dropped the header, or refused it",
+		section: "3ccf2dbb", words: "The puts of a batch store its `Kring-Meta-*`", reason: "a release either dropped the header, or refused it",
 		request: `/v1/batch.*Kring-Meta-Writer`, change: `header\.Kring-Meta-Writer: absent`,
 	},
 	{
-		section: unreleased, words: "New fields in REST", reason: "programs ignore fields that they do not know",
+		section: "3ccf2dbb", words: "New fields in REST", reason: "programs ignore fields that they do not know",
 		change: `\.(report\.down|progress\.label|lost_zones|silent): absent`,
 	},
-	{section: unreleased, words: "`chosen` has the limits", reason: "programs ignore fields that they do not know", change: `\.chosen[.\w]*: absent`},
+	{section: "3ccf2dbb", words: "`chosen` has the limits", reason: "programs ignore fields that they do not know", change: `\.chosen[.\w]*: absent`},
 	{
 		section: "43400d19", words: "Batches and locks refuse `If-Match` and `If-None-Match`. Writes refuse `Kring-TTL`, `Content-Range`",
 		reason: "the write ignored what the header asked for", now: `Kring-TTL is a header|Content-Range: a value|have no effect here|"(error|detail)":"(line \d+: )?If-\S+ must be`,
