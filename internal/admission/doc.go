@@ -33,3 +33,6 @@ func WithAdmitted(ctx context.Context) context.Context {
 
 // Admitted reports whether ctx comes from WithAdmitted.
 func Admitted(ctx context.Context) bool { return ctx.Value(admittedKey{}) != nil }
+
+// ShareHeader is the gRPC metadata with which a gateway tells its clients apart for a node's queues.
+const ShareHeader = "kring-share"

@@ -7,7 +7,6 @@ package listing
 import (
 	"context"
 	"errors"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -15,18 +14,18 @@ import (
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
 
 const (
-	places     = 8   // of each kind; a costly listing holds up to 4 MiB and the store's own buffers
-	maxWaiting = 256 // requests of each kind, with those that have a place
+	places     = 8   // of each kind, for one client; a costly listing holds up to 4 MiB and the store's own buffers
+	allPlaces  = 10  // a Budget of this size gives one client those
+	maxWaiting = 256 // requests of each kind, with those that have a place; each further client may add one
 	busyAfter  = 50 * time.Millisecond
 	// Behind a long queue, answers are short. Otherwise exports would time out while they wait for their next part.
 	longQueue, shortKeys, shortBytes = 3 * places, 1024, 512 << 10
-	// Beside cheap requests, the nodes of a host together give these parts of its processors to listings. The gateway needs about half
-	// as much again for the keys.
+	// However many cheap requests they serve, the nodes of a host together give these parts of its processors to
+	// listings. The gateway needs about half as much again for the keys.
 	cheapShare, costlyShare = 1. / 4, 1. / 6
 )
 
@@ -35,33 +34,34 @@ type Reader struct {
 	store         store.Scanner
 	node          host.Host
 	followed      atomic.Pointer[ring.Table]
+	neighbours    atomic.Int64 // other nodes on this host, in followed
 	cheap, costly queue
 	hurrying      atomic.Bool // a costly listing does not pause
 }
 
 // New returns a Reader.
 func New(h host.Host, scanner store.Scanner) *Reader {
-	return &Reader{node: h, store: scanner, cheap: queue{places: make(chan struct{}, places)}, costly: queue{places: make(chan struct{}, places)}}
+	return &Reader{node: h, store: scanner, cheap: newQueue(), costly: newQueue()}
 }
 
-// follow sets the shares of the listings if the partition map is new. A listing runs on all nodes at once, so the nodes of one host
-// divide its processors.
-func (r *Reader) follow() {
-	t := r.node.Table()
-	if t == r.followed.Swap(t) {
-		return
+// nodesOfHost returns how many nodes divide the processors of this host. A listing runs on all of them at once.
+func (r *Reader) nodesOfHost() int {
+	if t := r.node.Table(); t != r.followed.Load() {
+		r.neighbours.Store(neighboursOf(t, r.node.Self().Node))
+		r.followed.Store(t)
 	}
-	self, nodes := r.node.Self().Node, 1
-	if own := t.Member(self); own != nil {
-		for i := range t.Members {
-			if m := &t.Members[i]; m.Node != self && m.State != ring.MemberDown && traffic.Host(m.Address) == traffic.Host(own.Address) {
-				nodes++
-			}
+	return 1 + int(r.neighbours.Load())
+}
+
+func neighboursOf(t *ring.Table, self ring.NodeID) (nodes int64) {
+	own := t.Member(self)
+	for i := 0; own != nil && i < len(t.Members); i++ {
+		m := &t.Members[i]
+		if m.Node != self && m.State != ring.MemberDown && traffic.Host(m.Address) == traffic.Host(own.Address) {
+			nodes++
 		}
 	}
-	processors := float64(runtime.GOMAXPROCS(0)) / float64(nodes)
-	r.node.Pacer.SetShare(pacer.SmallListing, cheapShare*processors)
-	r.node.Pacer.SetShare(pacer.Listing, costlyShare*processors)
+	return nodes
 }
 
 var errCostly = errors.New("the listing is costly")
@@ -69,11 +69,11 @@ var errCostly = errors.New("the listing is costly")
 // Cheap reads the cheap ones among some listings of the same partitions, up to about maxBytes of keys and values. The others are nil in
 // the result, and so are those that have failed.
 func (r *Reader) Cheap(ctx context.Context, partitions []ring.PartitionID, ranges []store.ScanRange, maxBytes int) ([]*store.Scanned, error) {
-	if err := r.cheap.enter(ctx); err != nil {
+	place, err := r.cheap.enter(ctx)
+	if err != nil {
 		return nil, err
 	}
-	defer r.cheap.leave()
-	r.follow()
+	defer place.Leave()
 	results, began := make([]*store.Scanned, len(ranges)), time.Now()
 	for i := 0; i < len(ranges) && maxBytes > 0; i++ {
 		in := ranges[i]
@@ -87,6 +87,7 @@ func (r *Reader) Cheap(ctx context.Context, partitions []ring.PartitionID, range
 			maxBytes -= len(found.Keys[k].Key) + len(found.Keys[k].Value.Value)
 		}
 	}
+	r.node.Pacer.ShareSpare(pacer.SmallListing, cheapShare, r.nodesOfHost())
 	r.node.Pacer.Rest(ctx, pacer.SmallListing, time.Since(began), r.node.Pacer.UrgentIfIdle())
 	return results, nil
 }
@@ -101,7 +102,7 @@ func (r *Reader) Read(ctx context.Context, partitions []ring.PartitionID, in sto
 	}
 	return r.Costly(ctx, func(pause func() error) (store.Scanned, error) {
 		in.Pause = pause
-		if r.costly.waiting.Load() > longQueue {
+		if r.costly.length() > longQueue {
 			in.Keys, in.Bytes = min(in.Keys, shortKeys), min(in.Bytes, shortBytes)
 		}
 		return r.store.Scan(partitions, in)
@@ -110,18 +111,19 @@ func (r *Reader) Read(ctx context.Context, partitions []ring.PartitionID, in sto
 
 // Costly calls read when it has a place. read calls pause between its pieces of work.
 func (r *Reader) Costly(ctx context.Context, read func(pause func() error) (store.Scanned, error)) (store.Scanned, error) {
-	if err := r.costly.enter(ctx); err != nil {
+	place, err := r.costly.enter(ctx)
+	if err != nil {
 		return store.Scanned{}, err
 	}
-	defer r.costly.leave()
-	r.follow()
+	defer place.Leave()
 	began, hurries := time.Now(), false
 	deadline, limited := ctx.Deadline()
 	// The count of a large node would time out because of its pauses. So one listing at a time may stop pausing, unless others queue.
 	work := r.node.Pacer.Begin(pacer.Listing, func() pacer.Urgency {
-		if !hurries && limited && time.Since(began) > time.Until(deadline) && r.costly.waiting.Load() <= places {
+		if !hurries && limited && time.Since(began) > time.Until(deadline) && r.costly.length() <= places {
 			hurries = r.hurrying.CompareAndSwap(false, true)
 		}
+		r.node.Pacer.ShareSpare(pacer.Listing, costlyShare, r.nodesOfHost())
 		return max(pacer.UrgentIf(hurries), r.node.Pacer.UrgentIfIdle())
 	})
 	defer func() {
@@ -131,30 +133,4 @@ func (r *Reader) Costly(ctx context.Context, read func(pause func() error) (stor
 	}()
 	defer work.Pause(ctx)
 	return read(func() error { work.Pause(ctx); return nil })
-}
-
-// queue gives out places in the order of arrival.
-type queue struct {
-	places  chan struct{}
-	waiting atomic.Int64
-}
-
-// enter waits for a place. Unless it fails, the caller must leave.
-func (q *queue) enter(ctx context.Context) error {
-	if q.waiting.Add(1) > maxWaiting {
-		q.waiting.Add(-1)
-		return kverr.Retry(kverr.Busy, busyAfter, "this node has reached its limit of concurrent listings")
-	}
-	select {
-	case q.places <- struct{}{}:
-		return nil
-	case <-ctx.Done():
-		q.waiting.Add(-1)
-		return ctx.Err()
-	}
-}
-
-func (q *queue) leave() {
-	<-q.places
-	q.waiting.Add(-1)
 }

@@ -2,7 +2,7 @@ package listing
 
 import (
 	"context"
-	"runtime"
+	"net"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/peer"
 
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/pacer"
@@ -37,18 +38,28 @@ func (slowStore) Scan(_ []ring.PartitionID, r store.ScanRange) (store.Scanned, e
 
 // newReader returns a Reader on a host with two processors and two nodes. If busy is set, its node serves requests until the test ends.
 func newReader(t *testing.T, busy bool) *Reader {
-	before := runtime.GOMAXPROCS(2)
-	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
-	p := pacer.New()
 	if busy {
+		return readerBeside(t, 2, time.Millisecond)
+	}
+	return readerBeside(t, 2, 0)
+}
+
+// readerBeside is newReader with a CPU limit, and the time between two requests; 0: there are none.
+func readerBeside(t *testing.T, cores float64, every time.Duration) *Reader {
+	p := pacer.New()
+	p.SetCores(cores)
+	if every > 0 {
 		go func() {
 			for t.Context().Err() == nil {
 				p.NoteRequest()
-				<-time.After(time.Millisecond)
+				<-time.After(every)
 			}
 		}()
 		t.Cleanup(func() { <-time.After(time.Second) })
-		<-time.After(time.Second)
+		for range 10 { // the pacer measures the requests only while a job asks
+			p.UrgentIfIdle()
+			<-time.After(100 * time.Millisecond)
+		}
 	}
 	table := &ring.Table{Members: []ring.Member{
 		{Node: "n1", Address: "10.0.0.1:1"}, {Node: "n2", Address: "10.0.0.1:2"}, {Node: "n3", Address: "10.0.0.3:1"},
@@ -80,6 +91,19 @@ func TestListingsPauseOnlyBesideRequests(t *testing.T) {
 		})
 		synctest.Test(t, func(t *testing.T) {
 			require.InEpsilon(t, time.Duration(c.slowdown)*work, timeOf(t.Context(), t, newReader(t, true), 16, c.listings, c.keys), 0.05)
+		})
+	}
+}
+
+func TestListingsGetTheProcessorsThatRequestsLeave(t *testing.T) {
+	for _, c := range []struct {
+		cores      float64
+		perSecond  time.Duration
+		processors float64 // that the listings of one of the two nodes get
+	}{{2, 60, 0.94}, {2, 500, 0.5}, {2, 5000, 1. / 6}, {8, 1000, 3}, {1, 1000, 1. / 12}, {0.5, 1000, 1. / 24}} {
+		synctest.Test(t, func(t *testing.T) {
+			took := timeOf(t.Context(), t, readerBeside(t, c.cores, time.Second/c.perSecond), places, 1, 200)
+			require.InEpsilon(t, c.processors, float64(places*200*piece)/float64(took), 0.05, "%+v", c)
 		})
 	}
 }
@@ -129,6 +153,8 @@ func TestTheQueueIsBounded(t *testing.T) {
 		synctest.Wait()
 		_, err := r.Costly(ctx, hold)
 		require.Equal(t, kverr.Busy, kverr.CodeOf(err))
+		other := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(10, 0, 0, 9)}})
+		require.Equal(t, 3*piece, timeOf(other, t, r, 1, 1, 2), "another client does not wait")
 		cancel()
 		waiting.Wait()
 		require.Equal(t, 3*piece, timeOf(t.Context(), t, r, 1, 1, 2))
