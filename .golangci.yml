@@ -285,6 +285,7 @@ linters:
             - github.com/kringdb/kring/node/replica$
             - github.com/kringdb/kring/node/store$
             - github.com/kringdb/kring/node/internal/host$
+            - github.com/kringdb/kring/node/internal/cold$
             - github.com/kringdb/kring/node/internal/pacer$
             - github.com/kringdb/kring/node/internal/repair$
             - github.com/kringdb/kring/node/internal/wire$

@@ -19,7 +19,7 @@
 //
 // The goroutine that receives a frame reads the applied state for all reads in it. Then it asks the protocol, once,
 // whether the primary may answer. With a lease, it may. Otherwise the answers wait until the in-sync replicas have
-// acknowledged a barrier.
+// acknowledged a barrier. A read that would wait for the disk leaves its frame, and continues in a pool (disk_reads.go).
 //
 // # The path of a move
 //
@@ -39,11 +39,7 @@
 //
 // # Locks
 //
-// engine.mu guards the protocol. It is held during I/O only in rare cases:
-//   - The protocol reads log entries that are no longer in memory, for example for a replica that is far behind.
-//   - The protocol reads a key again, because an entry was applied after Node.lookAhead or engine.expire had read it.
-//   - The protocol reads the keys that a transaction over several partitions checks, or a key whose lock has just ended.
-//   - A partition opens, and the protocol reads its locks and decisions.
+// engine.mu guards the protocol. It is never held during I/O: the protocol asks for each read (replica.Load).
 //
 // session.mu guards the outgoing answers of one stream. A goroutine that holds engine.mu may signal a link, but must
 // not lock session.mu. Answers are delivered after engine.mu is released.

@@ -47,7 +47,6 @@ type engine struct {
 	expired      atomic.Uint64 // see countExpired
 
 	feeds feed.Server
-	loads loadQueue
 
 	tickAt replica.Time  // guarded by mu; when the next tick is due
 	hurry  chan struct{} // capacity 1: tickAt has become earlier
@@ -62,7 +61,6 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 		store:   disk,
 		reader:  reader,
 		now:     clock,
-		loads:   loadQueue{due: make(chan struct{}, 1)},
 		links:   linkSet{all: make(map[ring.Replica]*link)},
 		applies: make(chan struct{}, 1),
 		hurry:   make(chan struct{}, 1),
@@ -80,19 +78,14 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 
 // diskReader lets the protocol read the store.
 type diskReader struct {
-	store store.Store
-	peers *fullPeers
+	store      store.Store
+	peers      *fullPeers
+	reads      *diskReads
+	onlyMemory bool // see withoutWaits
 }
 
 func (d diskReader) State(p ring.PartitionID, key []byte, withValue bool) (replica.State, error) {
-	get := func() (store.Value, bool, error) { return d.store.Get(p, key) }
-	if !withValue {
-		get = func() (store.Value, bool, error) {
-			v, _, ok, err := d.store.Head(p, key)
-			return v, ok, err
-		}
-	}
-	v, ok, err := get()
+	v, _, ok, err := d.get(p, key, withValue)
 	return replica.State{Exists: ok, Version: v.Version, Attributes: v.Attributes, Value: v.Value}, err
 }
 
@@ -112,6 +105,9 @@ func (d diskReader) states(p ring.PartitionID, checks []replica.Check, limit int
 }
 
 func (d diskReader) Kept(p ring.PartitionID, idempotencyKey []byte) (replica.Kept, bool, error) {
+	if d.onlyMemory {
+		return replica.Kept{}, false, errNotInMemory
+	}
 	a, ok, err := d.store.Answer(p, idempotencyKey)
 	return replica.Kept{Version: a.Version, Millis: a.Millis, Existed: a.Existed, Number: a.Number, Hash: a.Hash}, ok, err
 }

@@ -21,7 +21,9 @@ var transientPrefixes = [][]byte{[]byte(ownkeys.Cursors), []byte(ownkeys.Message
 // maxRecordBytes is more than the record of a standby with the most partitions takes.
 const maxRecordBytes = 128 << 10
 
-func (n *Node) disk() diskReader { return diskReader{n.cfg.Store, &n.fullPeers} }
+func (n *Node) disk() diskReader {
+	return diskReader{store: n.cfg.Store, peers: &n.fullPeers, reads: n.diskReads}
+}
 
 // fullest returns the in-sync copy of a partition whose disk is fullest.
 func (d diskReader) fullest(p ring.PartitionID) (ring.NodeID, pressure) {

@@ -88,6 +88,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks), settingsConcerns(n.coordinatorsBehind.Load()))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
 	n.checker.Report(req)
+	n.delays.chores = n.diskReads.report(req) || n.delays.chores
 	n.delays.report(req, n.engine, n.pacer, n.table.Load(), &stats, next.at)
 	n.pacer.SetCores(n.delays.quota)
 	n.repairer.Report(req, stats)

@@ -5,7 +5,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -30,14 +29,4 @@ func TestVirtualColdKeyStopsNothingElse(t *testing.T) {
 		require.Equal(t, kverr.PreconditionFailed, kverr.CodeOf(<-ended))
 		c.nothingPending()
 	})
-}
-
-func TestLoadQueueServesBothEnds(t *testing.T) {
-	q := loadQueue{due: make(chan struct{}, 1)}
-	loads := []*replica.Load{{}, {}, {}, {}}
-	q.add(loads)
-	for _, i := range []int{0, 3, 1, 2} {
-		require.Same(t, loads[i], q.take())
-	}
-	require.Nil(t, q.take())
 }

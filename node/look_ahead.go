@@ -4,10 +4,11 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
-// lookAhead reads the state that the protocol needs to judge proposals, so that the protocol does not read the disk
-// under its lock. The protocol uses this state only if nothing was applied to the partition in between.
+// lookAhead reads the state that the protocol needs to judge proposals, if that needs no wait for the disk. This saves
+// a load. The protocol uses this state only if nothing was applied to the partition in between.
 //
 // A small request can make the node read a large value. So these values count as bytes in flight. lookAhead refuses
 // proposals above the limit, and returns the others.
@@ -39,44 +40,45 @@ func (n *Node) lookAhead(proposals []*replica.Propose) []*replica.Propose {
 		if p.Ahead == nil {
 			return false
 		}
-		if err := n.readAhead(p); err != nil {
-			p.Ahead = nil // the protocol reads again and returns the error
-			return false
-		}
-		bytes := len(p.Ahead.State.Value)
-		for i := range p.Ahead.States {
-			bytes += len(p.Ahead.States[i].Value)
-		}
-		if bytes == 0 {
-			return false
-		}
 		r := p.Token.(*request)
-		refusal := n.charge(r, bytes)
+		var refusal *kverr.Error
+		if err := n.disk().withoutWaits().readAhead(p); err != nil {
+			p.Ahead = nil // the protocol loads the state, and reports any error of the disk
+			refusal = n.diskReads.refusal(r.asked)
+		} else if bytes := valueBytes(p.Ahead); bytes > 0 {
+			refusal = n.charge(r, bytes)
+		}
 		if refusal != nil {
 			p.Ahead = nil
-			fillRefusal(&r.response, refusal)
-			r.sink.respond(r)
+			r.refuse(refusal)
 		}
 		return refusal != nil
 	})
 }
 
+func valueBytes(a *replica.Ahead) int {
+	bytes := len(a.State.Value)
+	for i := range a.States {
+		bytes += len(a.States[i].Value)
+	}
+	return bytes
+}
+
 // readAhead fills p.Ahead from the store.
-func (n *Node) readAhead(p *replica.Propose) (err error) {
-	disk := n.disk()
+func (d diskReader) readAhead(p *replica.Propose) (err error) {
 	switch {
 	case len(p.Checks) > 0:
-		p.Ahead.States, err = disk.states(p.Partition, p.Checks, p.ReadLimit)
+		p.Ahead.States, err = d.states(p.Partition, p.Checks, p.ReadLimit)
 	case p.Judged():
-		p.Ahead.State, err = disk.State(p.Partition, p.Entry.Key, p.NeedsValue())
+		p.Ahead.State, err = d.State(p.Partition, p.Entry.Key, p.NeedsValue())
 	}
 	if err == nil && len(p.Ahead.Replaced) > 0 {
-		err = disk.replaced(p)
+		err = d.replaced(p)
 	}
 	if err != nil || p.Entry.Idempotency == nil {
 		return err
 	}
-	kept, ok, err := disk.Kept(p.Partition, p.Entry.Idempotency.Key)
+	kept, ok, err := d.Kept(p.Partition, p.Entry.Idempotency.Key)
 	if ok {
 		p.Ahead.Kept = &kept
 	}

@@ -66,6 +66,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 		m.strays, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine}, n.engine.expiryDelay,
 	}, n.gauges()...)
 	collectors = append(collectors, n.checker.Gauges()...)
+	collectors = append(collectors, n.diskReads.collectors()...)
 	m.registry = registry
 	for _, c := range collectors {
 		if err := registry.Register(c); err != nil {

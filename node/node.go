@@ -50,7 +50,7 @@ type Node struct {
 	inFlight      atomic.Int64
 	inFlightBytes atomic.Int64
 	overload      overload
-	warmers       atomic.Int64  // goroutines of warm.go
+	diskReads     *diskReads
 	reads, writes atomic.Uint64 // passed to the protocol since the start
 	failures      atomic.Uint64 // requests that failed because of this node, since the start
 	waits         waits
@@ -138,6 +138,7 @@ func New(cfg Config) (*Node, error) {
 		closing: make(chan struct{}), parting: make(chan struct{}),
 	}
 	n.pacer = pacerOf(cfg.Store, n.log)
+	n.diskReads = newDiskReads(cfg.Store, n.pacer)
 	n.budget = budget.New(n.pacer)
 	n.delays.cores, n.traffic = cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
@@ -243,7 +244,6 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	run(func(context.Context) error { return server.Serve(n.cfg.Listener) })
 	forever(n.engine.applyLoop)
-	forever(n.engine.loadLoop)
 	forever(func(ctx context.Context) { n.engine.tickLoop(ctx, tickEvery) })
 	forever(n.changer.run)
 	forever(n.joins.run)
@@ -275,6 +275,7 @@ func (n *Node) Run(ctx context.Context) error {
 	n.engine.closeLinks()
 	tasks.Wait()
 	n.receiving.Wait()
+	n.diskReads.close()
 	n.sending.Wait()
 	n.traffic.Audit.Flush()
 	n.metrics.unregister()

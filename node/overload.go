@@ -15,8 +15,8 @@ import (
 // overload refuses the writes that the node could not answer in time.
 //
 // Each client limits its own requests, and lets the others wait where they cost the node nothing. But the limits of many
-// clients add up, and clients of older releases have none. Reads need no such check: the node answers them at once, so
-// their queue is in their own stream.
+// clients add up, and clients of older releases have none. Reads from memory need no such check: the node answers them at
+// once, so their queue is in their own stream. diskReads refuses the others.
 type overload struct {
 	backlog admission.Backlog
 	refused atomic.Uint64

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -8,7 +9,6 @@ import (
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
-	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -30,6 +30,7 @@ type request struct {
 	fenced   error            // the answer to a write unless it is a repeat; nil: the fence admits it
 
 	withoutValue bool // a read that returns only the length of the value
+	late         bool // a read that has left its frame to wait for the disk
 
 	direct  int32        // requests of a Go client that this one's latency stands for; 0: a gateway has sent it
 	arrived replica.Time // 0: the latency of this request is not measured
@@ -133,6 +134,12 @@ func (n *Node) charge(r *request, bytes int) *kverr.Error {
 		return kverr.Retry(kverr.Busy, busyRetryAfter, "this node has too much in flight")
 	}
 	return nil
+}
+
+// refuse answers r with an error.
+func (r *request) refuse(err *kverr.Error) {
+	fillRefusal(&r.response, err)
+	r.sink.respond(r)
 }
 
 func fillRefusal(resp *kringv1.Response, err *kverr.Error) {
@@ -255,22 +262,27 @@ type frameWork struct {
 	proposals []*replica.Propose
 }
 
-// prepare adds a request to b. For a read, it first reads the value from the store.
-func (n *Node) prepare(b *frameWork, r *request, req *kringv1.Request, at replica.Time) {
-	if isMutation(req.Op) {
+// prepare adds a request to b, or leaves it to a pool if it is a read that must wait for the disk. For any other read, it
+// first reads the value, and returns its length.
+func (n *Node) prepare(b *frameWork, r *request, req *kringv1.Request, at replica.Time) (valueBytes int) {
+	switch {
+	case isMutation(req.Op):
 		b.proposals = append(b.proposals, r.proposal(req, at))
-		return
+	case n.read(n.disk().withoutWaits(), r, req):
+		b.reads = append(b.reads, r.readEvent(req, at, deadline(req, at)))
+		return len(r.response.Value)
+	default:
+		n.diskReads.readLater(n, r, at)
 	}
-	n.read(r, req)
-	read := replica.Read{
-		Token: r, Partition: ring.PartitionID(req.Partition), Epoch: ring.Epoch(req.Epoch), Deadline: deadline(req, at),
-		ReadAt: at, Key: req.Key, Near: req.Near,
+	return 0
+}
+
+// readEvent returns the protocol's event for a read whose value was read at the given time or later.
+func (r *request) readEvent(req *kringv1.Request, at, until replica.Time) replica.Read {
+	return replica.Read{
+		Token: r, Partition: ring.PartitionID(req.Partition), Epoch: ring.Epoch(req.Epoch), Deadline: until,
+		ReadAt: at, Key: req.Key, Near: req.Near, ExpiresMillis: r.response.Attributes.GetExpiresUnixMillis(),
 	}
-	if a := r.response.Attributes; a != nil {
-		read.ExpiresMillis = a.ExpiresUnixMillis
-	}
-	r.withoutValue = req.Op == kringv1.Op_OP_HEAD
-	b.reads = append(b.reads, read)
 }
 
 // ask passes the reads and proposals in b to the protocol, and empties b.
@@ -307,25 +319,18 @@ func (n *Node) ask(b *frameWork) {
 }
 
 // read reads the applied state into the response. The protocol decides later whether the response may be sent.
-func (n *Node) read(r *request, req *kringv1.Request) {
-	var (
-		v     store.Value
-		size  int
-		found bool
-		err   error
-	)
-	p := ring.PartitionID(req.Partition)
-	if req.Op == kringv1.Op_OP_HEAD {
-		v, size, found, err = n.cfg.Store.Head(p, req.Key)
-	} else {
-		v, found, err = n.cfg.Store.Get(p, req.Key)
-		size = len(v.Value)
+// It returns false if disk does not wait, and the key is not in memory.
+func (n *Node) read(disk diskReader, r *request, req *kringv1.Request) bool {
+	r.withoutValue = req.Op == kringv1.Op_OP_HEAD
+	v, size, found, err := disk.get(ring.PartitionID(req.Partition), req.Key, !r.withoutValue)
+	if errors.Is(err, errNotInMemory) {
+		return false
 	}
 	resp := &r.response
 	if err == nil && found {
 		if refusal := n.charge(r, len(v.Value)); refusal != nil {
 			fillRefusal(resp, refusal)
-			return
+			return true
 		}
 	}
 	switch {
@@ -337,4 +342,5 @@ func (n *Node) read(r *request, req *kringv1.Request) {
 		resp.Version, resp.Value, resp.ValueBytes = v.Version, v.Value, uint64(size)
 		resp.Attributes = wire.FromAttributes(&v.Attributes)
 	}
+	return true
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/tree"
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
@@ -62,6 +63,9 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		r := rangeOf(ctx, req)
 		r.FirstHash, r.LastHash = req.GetFirstHash(), req.GetLastHash()
 		found, failure = n.listings.Read(ctx, partitions, r)
+	}
+	if errors.Is(failure, cold.ErrBusy) {
+		failure = kverr.Retry(kverr.Busy, time.Second, "too many listings wait for this node's disk: send fewer, or list within a hash tag")
 	}
 	if refusal, ok := errors.AsType[*kverr.Error](failure); ok {
 		return nil, kverr.ToGRPC(refusal)
@@ -184,6 +188,7 @@ func rangeOf(ctx context.Context, req listingRequest) store.ScanRange {
 		From: req.GetFrom(), Reverse: req.GetReverse(), Values: req.GetValues(), Count: req.GetCount(),
 		Keys: maxScanKeys, Bytes: scanBytes, Done: ctx.Done(),
 	}
+	r.Deadline, _ = ctx.Deadline()
 	if len(req.GetTo()) > 0 {
 		r.To = req.GetTo()
 	}

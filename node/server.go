@@ -50,8 +50,7 @@ func (n *Node) Single(ctx context.Context, req *kringv1.Request) (*kringv1.Respo
 	r.response.Id = req.Id
 	at := n.cfg.Clock()
 	if refusal := s.admit(r, req, n.partitionCount(), at); refusal != nil {
-		fillRefusal(&r.response, refusal)
-		one.respond(r)
+		r.refuse(refusal)
 		return &r.response, nil
 	}
 	var work frameWork

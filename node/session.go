@@ -44,8 +44,6 @@ type session struct {
 	frame kringv1.BatchResponse // being sent; used only by the goroutine that has set sending
 	batch []*request
 	work  frameWork // used only by the receiving goroutine
-
-	reads readSpeed // see warm.go; used only by the receiving goroutine
 }
 
 const (
@@ -138,9 +136,6 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 	n.metrics.frameRequests.Observe(float64(len(frame.Requests)))
 	b := &s.work
 	partitions := n.partitionCount()
-	if s.reads != readsFast {
-		s.warm(frame, partitions)
-	}
 	at := n.cfg.Clock()
 	// Two allocations for each frame. They live until the last request of the frame is answered.
 	requests, mutated := make([]request, len(frame.Requests)), make([]mutation, countMutations(frame))
@@ -152,8 +147,7 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 		}
 		r.sink, r.asked, r.response.Id = s, req, req.Id
 		if refusal := s.admit(r, req, partitions, at); refusal != nil {
-			fillRefusal(&r.response, refusal)
-			s.respond(r)
+			r.refuse(refusal)
 			continue
 		}
 		if i == 0 {
@@ -162,8 +156,7 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 				r.direct = int32(len(requests))
 			}
 		}
-		n.prepare(b, r, req, at)
-		unsent += len(r.response.Value)
+		unsent += n.prepare(b, r, req, at)
 		if unsent > maxFrameBytes {
 			n.ask(b)
 			s.flush(1)
@@ -173,7 +166,6 @@ func (s *session) handle(frame *kringv1.BatchRequest) bool {
 			unsent, at = 0, n.cfg.Clock()
 		}
 	}
-	s.noteReads(len(b.reads), at)
 	n.ask(b)
 	s.flush(1)
 	return s.throttle()
@@ -191,7 +183,7 @@ func countMutations(frame *kringv1.BatchRequest) int {
 
 // respond queues an answer. The caller must then call flush or wake the writer.
 func (s *session) respond(r *request) {
-	if len(r.response.States) > 0 {
+	if len(r.response.States) > 0 || r.late {
 		s.refuseIfUnread(r)
 	}
 	s.node.metrics.answered(r.response.Code)
@@ -209,14 +201,14 @@ func (s *session) respond(r *request) {
 	s.outBytes += r.size
 }
 
-// refuseIfUnread replaces the values of a transaction with Busy if too many answers wait for the client. throttle cannot limit
-// them: the values of other partitions arrive after the session has accepted the whole frame.
+// refuseIfUnread replaces values with Busy if too many answers wait for the client. throttle cannot limit the values
+// from other partitions or from a cold disk: they arrive after the session has accepted the whole frame.
 func (s *session) refuseIfUnread(r *request) {
 	s.mu.Lock()
 	full := s.outBytes > s.node.cfg.MaxInFlightBytes
 	s.mu.Unlock()
 	if full && r.response.Code == 0 { // a successful answer has states only if the transaction writes nothing
-		r.response.States = nil
+		r.response.States, r.response.Value = nil, nil
 		fillRefusal(&r.response, kverr.Retry(kverr.Busy, busyRetryAfter, "too many answers of this stream are unread"))
 	}
 }
@@ -282,6 +274,7 @@ func (s *session) take() {
 	clear(s.out[rest:])
 	s.out = s.out[:rest]
 	s.outBytes -= bytes
+	s.frame.WaitsForDisk = s.node.diskReads.inUse()
 	clear(s.frame.Responses)
 	s.frame.Responses = s.frame.Responses[:0]
 	for _, r := range s.batch {

@@ -28,7 +28,7 @@ import (
 func (n *Node) createSideJobs() {
 	h := host.Host{
 		Store: n.cfg.Store, Pacer: n.pacer, Log: n.log, Self: n.self, ClusterID: n.clusterID, CheckCluster: n.checkCluster,
-		Table: n.table.Load, Formed: n.formed, PartitionCount: n.partitionCount,
+		Table: n.table.Load, Formed: n.formed, PartitionCount: n.partitionCount, Disk: n.diskReads.disk,
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}

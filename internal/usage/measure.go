@@ -76,10 +76,7 @@ func Measure(source Source, req *kringv1.GetUsageRequest, partitions uint32, ran
 	if len(within) == 0 {
 		within = [][]byte{req.GetPrefix()}
 	}
-	m := &measurement{
-		source: source, partitions: partitions, keys: userSpans(within), tally: NewTally(req.GetPrefix()), rests: map[class][]*rest{},
-		odd: map[ring.PartitionID]bool{},
-	}
+	m := newMeasurement(source, partitions, userSpans(within), req.GetPrefix())
 	unseen, err := m.survey(req.GetPartitions(), random)
 	if err == nil {
 		err = m.surveyOdd()
@@ -145,10 +142,11 @@ func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen int, err e
 	if err != nil {
 		return 0, err
 	}
-	for _, id := range ids {
+	noteAnchors := func(m *measurement, i int) error { return m.noteAnchors(ring.PartitionID(ids[i])) }
+	for i, id := range ids {
 		if p := ring.PartitionID(id); !m.continues() || m.used >= anchorsTime {
 			m.keep(class{kind: anchors, unseen: true}, &rest{partition: p, begin: ownkeys.Anchors, span: spanOf(ownkeys.Anchors)})
-		} else if err := m.noteAnchors(p); err != nil {
+		} else if err := m.step(i, len(ids), noteAnchors); err != nil {
 			return 0, err
 		}
 	}
@@ -159,10 +157,12 @@ func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen int, err e
 	}
 	usual := sized[:len(sized)-len(odd)]
 	shuffle(random, usual)
-	left, limit := slices.Concat(odd, usual), m.work+firstPassWork
+	all, limit := slices.Concat(odd, usual), m.work+firstPassWork
+	left := all
 	for ; len(left) > 0 && m.continues() && (m.used < keysTime || m.usualSeen < 2); left = left[1:] {
-		p := left[0].partition
-		if err := m.readFirstKeys(p, "", max((limit-m.work)/len(left), leastWork)); err != nil {
+		p, work := left[0].partition, max((limit-m.work)/len(left), leastWork)
+		read := func(m *measurement, i int) error { return m.readFirstKeys(all[i].partition, "", work) }
+		if err := m.step(len(all)-len(left), len(all), read); err != nil {
 			return 0, err
 		}
 		if !m.odd[p] {
@@ -175,12 +175,16 @@ func (m *measurement) survey(ids []uint32, random *rand.Rand) (unseen int, err e
 // sizePartitions returns the first partitions with their sizes on disk. Only those may predict others, because any further one
 // may stand out. One estimate covers all spans, which costs a third of exact bounds.
 func (m *measurement) sizePartitions(ids []uint32) (sized []*rest, err error) {
-	for i := 0; i < len(ids) && m.continues() && m.used < sizesTime && err == nil; i++ {
-		r := &rest{partition: ring.PartitionID(ids[i])}
+	sizes := make([]uint64, len(ids))
+	size := func(m *measurement, i int) (err error) {
 		if len(m.keys) > 0 {
-			r.diskBytes, err = m.diskBytes(r.partition, spans{{m.keys[0].from, m.keys[len(m.keys)-1].to}})
+			sizes[i], err = m.diskBytes(ring.PartitionID(ids[i]), spans{{m.keys[0].from, m.keys[len(m.keys)-1].to}})
 		}
-		sized = append(sized, r)
+		return err
+	}
+	for i := 0; i < len(ids) && m.continues() && m.used < sizesTime && err == nil; i++ {
+		err = m.step(i, len(ids), size)
+		sized = append(sized, &rest{partition: ring.PartitionID(ids[i]), diskBytes: sizes[i]})
 	}
 	return sized, err
 }

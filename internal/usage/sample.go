@@ -46,6 +46,7 @@ type stratum struct {
 	class
 	rests     []*rest // in random order
 	diskBytes uint64  // of all rests
+	begun     int     // rests
 	done      int     // rests that are read
 	complete  amount  // in those
 	partial   amount  // in the next one
@@ -115,6 +116,9 @@ func (m *measurement) sample(strata []*stratum) error {
 // takeTurn lets a stratum read.
 func (m *measurement) takeTurn(s *stratum) error {
 	for end := m.work + turnWork; m.work < end && s.done < len(s.rests) && m.continues(); {
+		if err := m.rehearseRests(s); err != nil {
+			return err
+		}
 		if err := m.readNext(s, end); err != nil {
 			return err
 		}

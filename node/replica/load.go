@@ -12,6 +12,9 @@ import (
 
 // Load is a read from the disk that the core needs. The caller calls Run, and then passes the Load to Step.
 type Load struct {
+	// OfKeys says that requests wait for this load. Applies and replication wait for the others.
+	OfKeys bool
+
 	run  func(Disk)
 	done func()
 }
@@ -31,9 +34,9 @@ type loader struct {
 }
 
 // start passes a read to the caller, or runs it now. done is called in the core when it has ended.
-func (l *loader) start(run func(Disk), done func()) {
+func (l *loader) start(ofKeys bool, run func(Disk), done func()) {
 	if l.deferred {
-		l.out.Loads = append(l.out.Loads, &Load{run: run, done: done})
+		l.out.Loads = append(l.out.Loads, &Load{OfKeys: ofKeys, run: run, done: done})
 		return
 	}
 	run(l.disk)
@@ -91,7 +94,7 @@ func (r *logReader) take(l *loader, p *partition, from, to uint64, maxBytes int)
 func (r *logReader) load(l *loader, maxBytes int, done func()) {
 	reads := r.wanted
 	r.wanted, r.loading = nil, true
-	l.start(func(disk Disk) {
+	l.start(false, func(disk Disk) {
 		n := 0
 		for ; n < len(reads) && maxBytes > 0; n++ {
 			read := &reads[n]
@@ -130,7 +133,7 @@ func (p *partition) pendingEntries(l *loader, loaded func()) (entries []*entry.E
 	if p.pending == nil {
 		read, id := new(pendingRead), p.id
 		p.pending = read
-		l.start(func(disk Disk) { read.entries, read.err = disk.Pending(id) }, func() {
+		l.start(false, func(disk Disk) { read.entries, read.err = disk.Pending(id) }, func() {
 			read.done = true
 			if l.deferred && p.pending == read && read.err == nil {
 				loaded()

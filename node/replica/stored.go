@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/txn"
@@ -222,14 +223,14 @@ func (n *needs) loadUnknown() {
 func (n *needs) load(wants []want) {
 	read := &keyRead{partition: n.p.id, maxBytes: n.maxBytes, wants: wants}
 	n.c.loader.keys += len(wants)
-	n.c.loader.start(read.run, func() { n.finish(read) })
+	n.c.loader.start(true, read.run, func() { n.finish(read) })
 }
 
 // finish takes the result of a load. After an error, other requests for the same keys start loads of their own.
 func (n *needs) finish(read *keyRead) {
 	l := &n.c.loader
 	l.keys -= len(read.wants)
-	if read.err == nil && read.bytes > 0 && l.bytes >= maxLoadedBytes {
+	if read.err == nil && read.bytes.Load() > 0 && l.bytes >= maxLoadedBytes {
 		read.err = errManyLoads
 	}
 	if read.err != nil {
@@ -299,26 +300,38 @@ type keyRead struct {
 
 	states []State
 	kept   *Kept
-	bytes  int
+	bytes  atomic.Int64
 	err    error
+}
+
+// concurrentDisk is a Disk that can serve several reads at once.
+type concurrentDisk interface {
+	// Each calls read for 0 to count-1, perhaps concurrently, until one fails.
+	Each(count int, read func(i int) error) error
 }
 
 func (r *keyRead) run(disk Disk) {
 	r.states = make([]State, len(r.wants))
-	for i := 0; i < len(r.wants) && r.err == nil; i++ {
-		w := r.wants[i]
-		if w.answer {
-			r.kept, r.err = readKept(disk, r.partition, []byte(w.key))
-			continue
-		}
-		r.states[i], r.err = disk.State(r.partition, []byte(w.key), w.detail == whole)
-		if w.detail == whole {
-			r.bytes += len(r.states[i].Value)
-		}
-		if r.bytes > r.maxBytes {
-			r.err = ErrReadTooLarge
-		}
+	if concurrent, ok := disk.(concurrentDisk); ok && len(r.wants) > 1 {
+		r.err = concurrent.Each(len(r.wants), func(i int) error { return r.readOne(disk, i) })
+		return
 	}
+	for i := 0; i < len(r.wants) && r.err == nil; i++ {
+		r.err = r.readOne(disk, i)
+	}
+}
+
+func (r *keyRead) readOne(disk Disk, i int) (err error) {
+	w := r.wants[i]
+	if w.answer { // a request has at most one
+		r.kept, err = readKept(disk, r.partition, []byte(w.key))
+		return err
+	}
+	r.states[i], err = disk.State(r.partition, []byte(w.key), w.detail == whole)
+	if w.detail == whole && r.bytes.Add(int64(len(r.states[i].Value))) > int64(r.maxBytes) {
+		return ErrReadTooLarge
+	}
+	return err
 }
 
 func readKept(disk Disk, p ring.PartitionID, idempotencyKey []byte) (*Kept, error) {

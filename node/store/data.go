@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
@@ -65,6 +66,9 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 	// (IterOptions.UseL6Filters).
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(filterBitsPerKey)
 	options.Levels[lowestLevel].FilterPolicy = pebble.NoFilterPolicy
+	// Package cold reads ahead, and only while the disk is cold. Pebble's own guesses would read much in vain.
+	options.Local.ReadaheadConfig = objstorageprovider.NewReadaheadConfig()
+	options.Local.ReadaheadConfig.Set(objstorageprovider.FadviseSequential, objstorageprovider.NoReadahead)
 	// Ingested tables are durable at once. By default, they may become durable only with the next flush of the
 	// memtables.
 	options.Experimental.DisableIngestAsFlushable = func() bool { return true }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
@@ -88,6 +89,7 @@ type disk struct {
 	// both to agree holds it exclusively.
 	applying     sync.RWMutex
 	scratch      sync.Pool // of *[]byte
+	reads        *cold.Disk
 	cache        valueCache
 	staged       staged
 	index        *rangeindex.Index
@@ -159,8 +161,10 @@ func newDisk(dir string, options Options) *disk {
 		snapshots: make(map[*diskSnapshot]struct{}), installs: make(map[*diskInstall]struct{}),
 		expiries: make(map[ring.PartitionID]*expiryIndex),
 	}
-	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
 	d.background.pacer = pacer.New()
+	d.reads = cold.New(d.Pacer())
+	d.options.FS, d.files.reads = d.reads.Observe(d.options.FS), d.reads
+	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
 	d.space.reserve, d.space.segment = uint64(d.options.ReserveBytes), uint64(d.options.SegmentBytes)

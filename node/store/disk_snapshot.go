@@ -38,7 +38,8 @@ type diskSnapshot struct {
 
 	iter    *pebble.Iterator // at from; nil: none
 	expiry  *time.Timer      // closes iter
-	expired error            // of that
+	ahead   valuesAhead
+	expired error // of that
 }
 
 var _ Snapshot = (*diskSnapshot)(nil)
@@ -140,6 +141,11 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int, room *itemRoom) (_ []
 		if maxBytes < 0 && !first {
 			s.from = bytes.Clone(iter.Key())
 			return dst, false, nil
+		}
+		if f.at.separated() {
+			if err := s.ahead.prefetch(&s.disk.files, iter); err != nil {
+				return dst, false, err
+			}
 		}
 		item, err := s.disk.toItem(iter.Key(), value, f.at, room)
 		if err != nil {

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -50,22 +51,46 @@ func (s *diskSnapshot) Read(keys [][]byte, maxBytes int) (Scanned, error) {
 	if s.db == nil {
 		return Scanned{}, ErrThawed
 	}
-	var out Scanned
-	var err error
-	for i := 0; i < len(keys) && err == nil && !out.More; i++ {
-		k := ScannedKey{Key: keys[i]}
-		if err = s.db.get(appendDataKey(nil, s.partition, s.generation, k.Key), &k); errors.Is(err, pebble.ErrNotFound) {
-			err = nil
-			continue
-		}
-		out.Keys, maxBytes = append(out.Keys, k), maxBytes-len(k.Key)-k.Size
-		out.More = maxBytes <= 0 && i+1 < len(keys)
-	}
+	out, err := s.readKeys(keys, maxBytes)
 	if s.db.check(nil) != nil {
 		return Scanned{}, ErrThawed
 	}
 	if err != nil {
 		return Scanned{}, s.disk.distrust(fmt.Errorf("partition %d: %w", s.partition, err))
+	}
+	return out, nil
+}
+
+var errEnoughRead = errors.New("store: the answer is full")
+
+// readKeys is Read with mu held.
+func (s *diskSnapshot) readKeys(keys [][]byte, maxBytes int) (out Scanned, err error) {
+	read := make([]*ScannedKey, len(keys)) // Each begins its calls in order, so no key before the limit is left out
+	var size atomic.Int64
+	var failure atomic.Pointer[error]
+	err = s.disk.reads.Each(len(keys), func(i int) error {
+		k := &ScannedKey{Key: keys[i]}
+		switch err := s.db.get(appendDataKey(nil, s.partition, s.generation, k.Key), k); {
+		case errors.Is(err, pebble.ErrNotFound):
+			return nil
+		case err != nil:
+			failure.Store(&err) // Each may return errEnoughRead instead
+			return err
+		}
+		read[i] = k
+		if size.Add(int64(len(k.Key)+k.Size)) >= int64(maxBytes) {
+			return errEnoughRead
+		}
+		return nil
+	})
+	if err != nil && failure.Load() != nil {
+		return Scanned{}, *failure.Load()
+	}
+	for i := 0; i < len(keys) && !out.More; i++ {
+		if k := read[i]; k != nil {
+			out.Keys, maxBytes = append(out.Keys, *k), maxBytes-len(k.Key)-k.Size
+			out.More = maxBytes <= 0 && i+1 < len(keys)
+		}
 	}
 	return out, nil
 }

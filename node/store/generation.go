@@ -93,6 +93,9 @@ func (d *disk) sweepGenerations() error {
 }
 
 func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
+	if err := d.seekPartitions(space); err != nil {
+		return err
+	}
 	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: []byte{space}, UpperBound: []byte{space + 1}})
 	if err != nil {
 		return diskio.DataError(err)

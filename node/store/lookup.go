@@ -53,12 +53,35 @@ func (d *disk) lookupOnce(p ring.PartitionID, key []byte, wantValue bool, f *fou
 		err = d.read(*scratch, wantValue, f)
 	}
 	if err == nil && wantValue && f.at.separated() {
-		f.Value.Value, err = d.files.appendValue(nil, f.at)
+		err = d.reads.WithMemory(f.length, func() (err error) {
+			f.Value.Value, err = d.files.appendValue(nil, f.at)
+			return err
+		})
 	}
 	if err == nil && !known {
 		d.cache.fill(p, borrowed(p, generation, key), &f.Value, changes)
 	}
 	return err
+}
+
+// InMemory is Get or Head without a read of a file. It leaves all errors to those.
+func (d *disk) InMemory(p ring.PartitionID, key []byte, withValue bool) (v Value, length int, exists, known bool) {
+	if d.enter() != nil {
+		return Value{}, 0, false, false
+	}
+	defer d.open.RUnlock()
+	generation, scratch := d.generation(p), d.scratch.Get().(*[]byte)
+	defer d.scratch.Put(scratch)
+	*scratch = appendDataKey((*scratch)[:0], p, generation, key)
+	var f found
+	if known, err := d.recall(p, generation, key, *scratch, &f); !known || err != nil || withValue && f.at.separated() {
+		return Value{}, 0, false, false
+	}
+	d.cache.hits.Add(1)
+	if !withValue {
+		f.Value.Value = nil
+	}
+	return f.Value, f.length, f.exists, true
 }
 
 // recall looks for a key in memory. It looks in the staged data first, which is newer and may move to the cache or to

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
+	"time"
 
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
@@ -34,6 +36,8 @@ type ScanRange struct {
 	// Pause is called between two pieces of work of about half a millisecond, and before a longer one. So a cheap Scan never calls it.
 	// Pause may block. Scan returns its error. nil: none.
 	Pause func() error
+	// Deadline makes Scan fail at once if other listings would keep it from the disk until then. Zero: none.
+	Deadline time.Time
 }
 
 // Scanned is the result of Scan.
@@ -135,7 +139,7 @@ func (e *effort) spend(work int) error {
 func (e *effort) check() error {
 	select {
 	case <-e.done:
-		e.stopped = context.Canceled
+		e.stopped = firstError(e.stopped, context.Canceled)
 	default:
 	}
 	return e.stopped
@@ -160,22 +164,45 @@ func (s *scan) run(find func() rangeindex.Listing, read func() error) error {
 // collect reads the result of Scan.
 func (s *scan) collect() (out Scanned, err error) {
 	if s.Count {
-		for i := 0; i < len(s.sources) && err == nil; i++ {
-			err = s.each(&s.sources[i], func([]byte, []byte) (bool, error) { out.Count++; return true, nil })
-		}
-		return out, err
+		return s.count()
 	}
 	read, err := s.begin()
 	out.Keys = make([]ScannedKey, 0, min(read, s.Keys))
-	for size := 0; err == nil && len(s.heads) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0); {
+	type largeValue struct {
+		src *scanSource
+		at  int // in out.Keys
+	}
+	var large []largeValue
+	size := 0
+	for err == nil && len(s.heads) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0) {
 		src := s.heads[0].src
-		out.Keys = append(out.Keys, src.keys[src.at])
-		k := &out.Keys[len(out.Keys)-1]
-		if err = s.complete(src, k); err == nil {
-			err = s.advance()
-		}
+		k := &src.keys[src.at]
 		size += len(k.Key) + len(k.Value.Value)
+		if s.Values && k.Size > scanLargest {
+			large, size = append(large, largeValue{src, len(out.Keys)}), size+k.Size
+		}
+		out.Keys = append(out.Keys, *k)
+		err = s.advance()
 	}
 	out.More = len(s.heads) > 0
+	if err == nil && s.disk.reads.Cold() { // a listing that may not be costly ends before it reads all values at once
+		err = s.effort.spend(size / bytesPerWork)
+	}
+	if keys := out.Keys; err == nil && len(large) > 0 {
+		err = s.inParts(len(large), true, func(part *scan, i int) error {
+			return part.complete(large[i].src, &keys[large[i].at])
+		})
+	}
 	return out, err
+}
+
+func (s *scan) count() (Scanned, error) {
+	var all atomic.Uint64
+	err := s.inParts(len(s.sources), true, func(part *scan, i int) error {
+		var keys uint64
+		err := part.each(&s.sources[i], func([]byte, []byte) (bool, error) { keys++; return true, nil })
+		all.Add(keys)
+		return err
+	})
+	return Scanned{Count: all.Load()}, err
 }

@@ -2,6 +2,7 @@ package store
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"unsafe"
 
@@ -86,12 +87,15 @@ func (s *scan) begin() (read int, err error) {
 	count := max(len(s.sources), 1)
 	share := s.Keys / count
 	s.chunk, s.share = share+min(share/4, 1<<20)+scanAtLeast, scanAllBytes/count
+	if s.disk.reads.Cold() { // a refill waits for the disk alone, so it must be rare
+		s.chunk += int(2 * math.Sqrt(float64(share)))
+	}
+	if err := s.fillAll(); err != nil {
+		return 0, err
+	}
 	s.heads = make([]scanHead, 0, len(s.sources))
 	for i := range s.sources {
 		src := &s.sources[i]
-		if err := s.fill(src); err != nil {
-			return 0, err
-		}
 		if len(src.keys) > 0 {
 			s.heads, read = append(s.heads, scanHead{src.keys[0].Key, src}), read+len(src.keys)
 		}
@@ -184,9 +188,6 @@ var errKeyVanished = errors.New("store: a key has vanished from the state that a
 
 // complete reads a value that fill has left out because of its size.
 func (s *scan) complete(src *scanSource, k *ScannedKey) error {
-	if !s.Values || k.Size <= scanLargest {
-		return nil
-	}
 	dataKey := s.dataKey(src, k.Key)
 	one := scanSource{partition: src.partition, generation: src.generation, rest: keyspan.Span{From: dataKey, To: keyspan.Successor(dataKey)}}
 	if i, ok := slices.BinarySearchFunc(src.staged, k.Key, func(r stagedRecord, key []byte) int { return s.compare(unsafeBytes(r.key), key) }); ok {

@@ -124,6 +124,7 @@ func (s *Sums) read(view *view, prefix []byte, r SumRange, tolerate func(error) 
 	}
 	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var value []byte
+	var ahead valuesAhead
 	for valid := iter.First(); valid; valid = iter.Next() {
 		key := iter.Key()[len(prefix):]
 		if len(s.hashes) > 0 && (len(s.hashes) >= r.Keys || s.Bytes >= r.Bytes) {
@@ -141,6 +142,9 @@ func (s *Sums) read(view *view, prefix []byte, r SumRange, tolerate func(error) 
 		s.hashes[string(key)] = f.hash(key, record)
 		s.Bytes += len(key) + len(record)
 		if r.Values && f.at.separated() {
+			if err := ahead.prefetch(view.files, iter); err != nil {
+				return err
+			}
 			value, err = view.files.appendValue(value[:0], f.at)
 			if err := tolerate(err); err != nil {
 				return err

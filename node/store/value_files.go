@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
@@ -28,6 +29,7 @@ var errFileGone = errors.New("store: the value file was removed")
 // A file is removed only if no record in Pebble refers to it, and every view from before that is closed. A read
 // without a view can lose the race against the removal, and starts again (errFileGone).
 type valueFiles struct {
+	reads           *cold.Disk
 	fs              vfs.FS
 	logDir, dataDir string
 	onMissing       func(number uint64) // notes a file that was deleted from outside

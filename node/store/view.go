@@ -59,7 +59,10 @@ func (v *view) get(dataKey []byte, k *ScannedKey) error {
 	var f found
 	if err = f.decode(dataKey, b); err == nil {
 		k.Value, k.Size = f.Value, f.length
-		k.Value.Value, err = f.valueOf(v.files)
+		err = v.files.reads.WithMemory(f.length, func() (err error) {
+			k.Value.Value, err = f.valueOf(v.files)
+			return err
+		})
 	}
 	return firstError(err, diskio.DataError(closer.Close()))
 }

@@ -40,6 +40,7 @@ func walkView(view *view, prefix, from []byte, visit func(key []byte, v *Value) 
 	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var v Value
 	var separated []byte
+	var ahead valuesAhead
 	for valid := iter.First(); valid; valid = iter.Next() {
 		b, err := iter.ValueAndErr()
 		if err != nil {
@@ -48,6 +49,9 @@ func walkView(view *view, prefix, from []byte, visit func(key []byte, v *Value) 
 		v = Value{}
 		at, err := decodeRecord(iter.Key(), b, &v)
 		if err == nil && at.separated() {
+			if err := ahead.prefetch(view.files, iter); err != nil {
+				return err
+			}
 			separated, err = view.files.appendValue(separated[:0], at)
 			v.Value = separated
 		}

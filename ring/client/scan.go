@@ -266,6 +266,9 @@ func (s *scan) fill(ctx context.Context) error {
 		if failure == nil {
 			continue // a source was emptied by other ones' refusals
 		}
+		if s.givesUp(ctx, failure) {
+			return failure
+		}
 		select {
 		case <-time.After(b.AtLeast(failure.RetryAfter)):
 		case <-changed:
@@ -277,6 +280,17 @@ func (s *scan) fill(ctx context.Context) error {
 			return e
 		}
 	}
+}
+
+// givesUp reports whether the caller gets a node's refusal now, and not a timeout later. A listing that no node has
+// served yet waits less, so that those in progress can end.
+func (s *scan) givesUp(ctx context.Context, failure *kverr.Error) bool {
+	deadline, _ := ctx.Deadline()
+	longestPause := time.Until(deadline)
+	if s.last == nil && len(s.loose) == len(s.client.cachedRing.Table().Partitions) {
+		longestPause /= 8
+	}
+	return failure.Code == kverr.Busy && failure.RetryAfter > longestPause
 }
 
 // place gives each loose partition to its primary. It returns an error if one has no known primary.

@@ -231,7 +231,7 @@ func (s *batchStream) receive(stream grpc.ClientStream) (answered bool, err erro
 			return answered, err
 		}
 		answered = true
-		ready = s.dispatch(m.Responses, ready[:0])
+		ready = s.dispatch(&m, ready[:0])
 		for i, w := range ready {
 			w.done <- struct{}{}
 			ready[i] = nil
@@ -240,11 +240,13 @@ func (s *batchStream) receive(stream grpc.ClientStream) (answered bool, err erro
 }
 
 // dispatch gives answers to their waiters and returns the waiters to wake.
-func (s *batchStream) dispatch(responses []*kringv1.Response, ready []*waiter) []*waiter {
-	through := s.through.Load()
+func (s *batchStream) dispatch(m *kringv1.BatchResponse, ready []*waiter) []*waiter {
+	responses, through := m.Responses, s.through.Load()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.answers++
+	// A disk serves many reads at once, so a request that is held back would only leave it idle.
+	s.lanes[laneReads].urgent, s.lanes[laneWrites].urgent = m.WaitsForDisk, m.WaitsForDisk
 	for _, r := range responses {
 		e, ok := s.onWire[r.GetId()]
 		if !ok || r.GetId() > through {

@@ -69,6 +69,9 @@ const MovesOutrun Kind = "moves_outrun"
 // Overload is a warning: a member refuses requests, because more arrive than the cluster can serve.
 const Overload Kind = "overload"
 
+// DiskBound is a warning: many requests wait for the disk of a node, because their keys are not in memory.
+const DiskBound Kind = "disk_bound"
+
 // StreamStopped is a warning: a continuous backup has run, and no longer saves the changes.
 const StreamStopped Kind = "stream_stopped"
 
@@ -85,7 +88,7 @@ var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
 		StandbyBehind}
 	warnings = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
-		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure}
+		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound}
 )
 
 // Kinds returns all kinds of this release.

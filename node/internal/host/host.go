@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -14,6 +15,7 @@ import (
 type Host struct {
 	Store          store.Store
 	Pacer          *pacer.Pacer
+	Disk           *cold.Disk
 	Log            *slog.Logger
 	Self           func() ring.Replica
 	ClusterID      func() string               // empty: no cluster has accepted the node yet

@@ -75,21 +75,35 @@ func (r *Reader) Cheap(ctx context.Context, partitions []ring.PartitionID, range
 	}
 	defer place.Leave()
 	results, began := make([]*store.Scanned, len(ranges)), time.Now()
-	for i := 0; i < len(ranges) && maxBytes > 0; i++ {
+	var size atomic.Int64
+	err = r.node.Disk.Each(len(ranges), func(i int) error {
+		if size.Load() >= int64(maxBytes) {
+			return nil
+		}
 		in := ranges[i]
 		in.Pause = func() error { return errCostly }
-		found, err := r.store.Scan(partitions, in)
-		if err != nil {
-			continue // Read reports it
+		if found, err := r.store.Scan(partitions, in); err == nil { // Read reports an error
+			results[i] = &found
+			size.Add(int64(bytesOf(&found)))
 		}
-		results[i] = &found
-		for k := range found.Keys {
-			maxBytes -= len(found.Keys[k].Key) + len(found.Keys[k].Value.Value)
+		return nil
+	})
+	for i, found := range results { // concurrent listings may have exceeded maxBytes
+		if maxBytes <= 0 {
+			results[i] = nil
 		}
+		maxBytes -= bytesOf(found)
 	}
 	r.node.Pacer.ShareSpare(pacer.SmallListing, cheapShare, r.nodesOfHost())
 	r.node.Pacer.Rest(ctx, pacer.SmallListing, time.Since(began), r.node.Pacer.UrgentIfIdle())
-	return results, nil
+	return results, err
+}
+
+func bytesOf(found *store.Scanned) (bytes int) {
+	for k := 0; found != nil && k < len(found.Keys); k++ {
+		bytes += len(found.Keys[k].Key) + len(found.Keys[k].Value.Value)
+	}
+	return bytes
 }
 
 // Read reads a listing of any cost.

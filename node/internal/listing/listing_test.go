@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc/peer"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store"
@@ -64,7 +65,7 @@ func readerBeside(t *testing.T, cores float64, every time.Duration) *Reader {
 	table := &ring.Table{Members: []ring.Member{
 		{Node: "n1", Address: "10.0.0.1:1"}, {Node: "n2", Address: "10.0.0.1:2"}, {Node: "n3", Address: "10.0.0.3:1"},
 	}}
-	return New(host.Host{Pacer: p, Table: func() *ring.Table { return table }, Self: func() ring.Replica { return ring.Replica{Node: "n1"} }}, slowStore{})
+	return New(host.Host{Pacer: p, Disk: cold.New(p), Table: func() *ring.Table { return table }, Self: func() ring.Replica { return ring.Replica{Node: "n1"} }}, slowStore{})
 }
 
 // timeOf returns how long some callers take for so many listings each.

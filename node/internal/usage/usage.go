@@ -65,7 +65,8 @@ func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kr
 	var lacking []uint32
 	req.Partitions, lacking = s.inSyncAmong(req.GetPartitions())
 
-	from := &source{Sizer: sizer, ctx: ctx, server: s, allowed: allowed, work: s.Pacer.Begin(pacer.Usage, s.Pacer.UrgentIfIdle)}
+	from := &source{Sizer: sizer, ColdSource: s.Disk, ctx: ctx, server: s, allowed: allowed}
+	from.work = s.Pacer.Begin(pacer.Usage, s.Pacer.UrgentIfIdle)
 	resp, err := keyusage.Measure(from, req, count, rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())))
 	if err != nil {
 		return nil, wire.StoreError(err)
@@ -107,6 +108,7 @@ func (s *Server) inSyncAmong(ids []uint32) (inSync, others []uint32) {
 // source is the keyusage.Source of one call.
 type source struct {
 	store.Sizer
+	keyusage.ColdSource
 	ctx     context.Context
 	server  *Server
 	allowed time.Duration // for the call

@@ -183,8 +183,10 @@ func (x *BatchRequest) GetRequests() []*Request {
 }
 
 type BatchResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Responses     []*Response            `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Responses []*Response            `protobuf:"bytes,1,rep,name=responses,proto3" json:"responses,omitempty"`
+	// Requests wait for the disk of this node. The client should not hold new ones back until those are answered.
+	WaitsForDisk  bool `protobuf:"varint,2,opt,name=waits_for_disk,json=waitsForDisk,proto3" json:"waits_for_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -224,6 +226,13 @@ func (x *BatchResponse) GetResponses() []*Response {
 		return x.Responses
 	}
 	return nil
+}
+
+func (x *BatchResponse) GetWaitsForDisk() bool {
+	if x != nil {
+		return x.WaitsForDisk
+	}
+	return false
 }
 
 type Request struct {
@@ -2114,9 +2123,10 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"\x13kring/v1/data.proto\x12\bkring.v1\x1a\x14kring/v1/error.proto\x1a\x13kring/v1/ring.proto\"=\n" +
 	"\fBatchRequest\x12-\n" +
-	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"A\n" +
+	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"g\n" +
 	"\rBatchResponse\x120\n" +
-	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\"\xda\b\n" +
+	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\x12$\n" +
+	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xda\b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
