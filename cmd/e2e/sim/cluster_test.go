@@ -27,6 +27,7 @@ type shape struct {
 	Partitions, Replicas, MinInSync, GroupSize uint32
 	OutAfter                                   time.Duration // 0: the default
 	RaftEntries                                uint64        // between two snapshots of a coordinator; 0: the default, which no run reaches
+	ReadTakes                                  time.Duration // from a node's tables and value files; 0: all data is in memory
 }
 
 func (w *world) randomShape() shape {
@@ -40,6 +41,9 @@ func (w *world) randomShape() shape {
 	}
 	if s.Nodes == 3 && w.chance(60) { // a node uses its index for listings only if it leads more than 16 partitions
 		s.Partitions = 96
+	}
+	if w.chance(25) {
+		s.ReadTakes = pick(w, 200*time.Microsecond, 2*time.Millisecond)
 	}
 	if s.Nodes >= 6 && w.chance(40) {
 		s.GroupSize = 3
@@ -110,6 +114,7 @@ func (c *cluster) add(role identity.Role) *server {
 	if c.shape.Zones > 0 {
 		s.zone = zoneName((c.named[role] - 1) % c.shape.Zones)
 	}
+	s.disk.readsSlowBy.Store(int64(c.shape.ReadTakes))
 	s.emptyDisk()
 	c.servers = append(c.servers, s)
 	return s

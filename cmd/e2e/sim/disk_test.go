@@ -32,6 +32,7 @@ const (
 // disk has the faults of a machine's disk.
 type disk struct {
 	slowBy       atomic.Int64 // nanoseconds for each sync
+	readsSlowBy  atomic.Int64 // nanoseconds for each read of a table or a value file
 	hangs, fails atomic.Bool
 	taken        atomic.Int64 // bytes of other programs
 }
@@ -68,6 +69,9 @@ func (p *process) nodeFiles(memory *vfs.MemFS) vfs.FS {
 		}
 		if err := p.before(op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData); err != nil {
 			return err
+		}
+		if op.Kind == errorfs.OpFileReadAt && strings.Contains(op.Path, "/data/") {
+			<-time.After(time.Duration(p.machine.disk.readsSlowBy.Load()))
 		}
 		return keepOrder(memory, op)
 	}))

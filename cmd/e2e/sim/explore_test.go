@@ -97,6 +97,7 @@ func (w *world) explore() {
 	load.audit()
 	auditTTLs()
 	c.awaitPlacement()
+	c.checkLatencies(kept)
 	if w.chance(30) { // a clash stays for a minute
 		c.awaitNoWarning()
 	}

@@ -216,7 +216,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 		return func() (*member.Member, error) { return member.NewCoordinator(config) }
 	case identity.Node:
 		config := member.NodeConfig{
-			Common: common, Data: s.dir, Listen: s.address(grpcPort), Zone: s.zone, FS: p.nodeFiles(s.files), StoreSizes: smallFiles,
+			Common: common, Data: s.dir, Listen: s.address(grpcPort), Zone: s.zone, FS: p.nodeFiles(s.files), StoreSizes: c.shape.storeSizes,
 			Metrics: s.address(metricsPort),
 			Clock: func() replica.Time {
 				p.awaitResume()
