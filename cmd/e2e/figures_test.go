@@ -66,6 +66,8 @@ func TestFigures(t *testing.T) {
 		{"OthersAiling", figureOtherAilments},
 		{"FalseAlarms", figureFalseAlarms},
 		{"NearReads", figureNearReads},
+		{"Cold", figureCold},
+		{"ColdTutorial", figureColdTutorial},
 	} {
 		t.Run(f.name, f.run)
 	}
