@@ -202,7 +202,8 @@ func latencyWhenACacheEnds(*testing.T) float64 {
 func latencyBesideStuckKeys(*testing.T) float64 {
 	c := newCluster(1000)
 	c.delay = func(n int) time.Duration { return time.Duration(min(max(129-n, 0), 1)) * 5 * time.Second }
-	return during(func() { c.burst(Caller{}, 128, time.Minute) }, func() float64 {
+	// The stuck keys are the same client's, because the first request of another would pass the gate anyway.
+	return during(func() { c.burst(Caller{Client: "modest"}, 128, time.Minute) }, func() float64 {
 		<-time.After(ms)
 		return c.modestLatency()
 	})

@@ -11,11 +11,26 @@ type Budget struct {
 	queues
 	limit int64
 	used  atomic.Int64
+	most  func(free int64) int64 // that one client may hold
 }
 
-// NewBudget returns an unused budget.
+// NewBudget returns a budget of which one client gets seven eighths.
 func NewBudget(limit int64) *Budget {
-	b := &Budget{limit: limit}
+	return newBudget(limit, func(free int64) int64 { return mostPerFree * free })
+}
+
+// NewPlaces returns a budget for many things of one size, such as watches. The next client needs only a few, so one
+// client gets 31 of 32.
+func NewPlaces(limit int64) *Budget {
+	return newBudget(limit, func(free int64) int64 { return 31 * (free + 1) })
+}
+
+// NewTurns returns a budget for what every holder returns soon, such as a processor. One client may use all of it.
+func NewTurns(limit int64) *Budget { return newBudget(limit, func(int64) int64 { return limit }) }
+
+func newBudget(limit int64, most func(free int64) int64) *Budget {
+	b := &Budget{limit: limit, most: most}
+	b.modest = int(limit / modestPart)
 	b.init(b)
 	return b
 }
@@ -37,11 +52,42 @@ func (b *Budget) Add(n int64) int64 {
 	return sum
 }
 
+// Charge is Add for the share of a client.
+func (b *Budget) Charge(caller Caller, n int) {
+	if n == 0 {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	c := b.clientOf(caller)
+	c.held += n
+	b.used.Add(int64(n))
+	if n < 0 {
+		b.served++
+		b.forget(c)
+		b.fill(b.now())
+	}
+}
+
+// TryCharge is Charge if n fits the client's share. It is for work in progress, so it passes the requests that wait.
+func (b *Budget) TryCharge(caller Caller, n int) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	c := b.clientOf(caller)
+	defer b.forget(c)
+	if !b.fits(c.held, n) {
+		return false
+	}
+	c.held += n
+	b.used.Add(int64(n))
+	return true
+}
+
 // fits is the dynamic threshold of Choudhury and Hahne (1998).
 func (b *Budget) fits(held, cost int) bool {
 	used := b.used.Load()
 	free := b.limit - used - int64(cost)
-	return used == 0 || free >= 0 && (held == 0 || int64(held+cost) <= mostPerFree*free)
+	return used == 0 || free >= 0 && (held == 0 || int64(held+cost) <= b.most(free))
 }
 
 func (b *Budget) take(t Ticket) Ticket {
@@ -60,6 +106,16 @@ func (t *Ticket) Cost() int { return t.cost }
 // Enter would give the caller at once. Any other may take all that is free: if holders waited for more, they could deadlock.
 // With force, Resize always succeeds.
 func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
+	return b.resize(t, caller, cost, force, false)
+}
+
+// Grow is Resize for work that can begin again. Unless the ticket is all that its client holds, it stays within the
+// client's share.
+func (b *Budget) Grow(t *Ticket, caller Caller, cost int) bool {
+	return b.resize(t, caller, cost, false, true)
+}
+
+func (b *Budget) resize(t *Ticket, caller Caller, cost int, force, withinShare bool) bool {
 	if cost == t.cost {
 		return true
 	}
@@ -69,7 +125,10 @@ func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	more := cost - t.cost
+	more, held := cost-t.cost, 0
+	if withinShare && t.cost > 0 && t.client.held > t.cost {
+		held = t.client.held
+	}
 	if t.cost == 0 {
 		c := b.clientOf(caller)
 		if !force && !b.passes(c, cost) {
@@ -77,7 +136,7 @@ func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
 			return false
 		}
 		*t = Ticket{queues: &b.queues, client: c}
-	} else if !force && more > 0 && !b.fits(0, more) {
+	} else if !force && more > 0 && !b.fits(held, more) {
 		return false
 	}
 	b.used.Add(int64(more))
@@ -98,4 +157,14 @@ func (b *Budget) Share(caller Caller) (share float64, queued int) {
 		queued = newest.Value.(*waiter).Cost
 	}
 	return float64(c.held*len(b.clients)) / float64(b.limit), queued
+}
+
+// Wanted reports whether a client waits that holds less than the client of t, which must hold something.
+func (b *Budget) Wanted(t *Ticket) bool {
+	if b.waiting.Load() == 0 {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.poorerWaits(t.client)
 }

@@ -9,8 +9,6 @@
 // docs/internals/overload.md explains the choices.
 package admission
 
-import "context"
-
 // Cost returns the cost of so many operations with so many bytes in all.
 func Cost(operations, bytes int) int { return max(operations, 1) + bytes/costBytes }
 
@@ -22,17 +20,3 @@ type Caller struct {
 	// overload.
 	Patient bool
 }
-
-type admittedKey struct{}
-
-// WithAdmitted returns a context for the calls of a server that has gates of its own. Later gates let those calls pass:
-// a second queue would hide the latency that the first gate measures.
-func WithAdmitted(ctx context.Context) context.Context {
-	return context.WithValue(ctx, admittedKey{}, true)
-}
-
-// Admitted reports whether ctx comes from WithAdmitted.
-func Admitted(ctx context.Context) bool { return ctx.Value(admittedKey{}) != nil }
-
-// ShareHeader is the gRPC metadata with which a gateway tells its clients apart for a node's queues.
-const ShareHeader = "kring-share"

@@ -6,6 +6,7 @@ import "time"
 const (
 	mostLimit   = 1 << 16
 	mostTarget  = 2 * time.Second
+	modestPart  = 16               // a client with less than one such part of a budget makes no way for a large request
 	mostWaiting = 1 << 16          // for a program with any number of goroutines
 	longestWait = 30 * time.Second // of a request without a deadline. Many proxies give up after twice that
 )

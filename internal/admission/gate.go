@@ -47,7 +47,11 @@ func (g *Gate) NoteLag(waited time.Duration) {
 	}
 }
 
-func (g *Gate) fits(_, _ int) bool {
+func (g *Gate) fits(held, _ int) bool {
+	// A client without any request in progress does not wait for the long requests of a few others.
+	if others := len(g.clients) - 1; held == 0 && 0 < others && others < leastInside {
+		return true
+	}
 	if g.lagUntil != 0 && g.now() < g.lagUntil {
 		return g.inside < max(g.limit.value/lagCut, leastLimit)
 	}

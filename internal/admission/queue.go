@@ -18,6 +18,11 @@ type Request struct {
 	Deadline time.Time
 	// Gone reports whether the caller has left, if the context does not show that. It must not block. It may be nil.
 	Gone func() bool
+	// Resumes puts the request before the others of its client, because its work has begun.
+	Resumes bool
+	// Steady says that the queue's past pace predicts its future. The request is then refused as soon as that pace
+	// shows that its turn would come too late.
+	Steady bool
 }
 
 // resource is the scarce thing. The lock of its queues is held during each call.
@@ -36,6 +41,7 @@ type resource interface {
 type queues struct {
 	of      resource
 	start   time.Time
+	modest  int         // a client that holds no more is never held back for another
 	floods  atomic.Bool // of any client
 	waiting atomic.Int64
 	refused atomic.Uint64
@@ -61,13 +67,16 @@ type client struct {
 	pace    float64       // recent turns in a nanosecond
 	longest int           // of waiters at a tick, since there were none
 	grows   int           // ticks for which the last rise of longest still counts
+	stands  time.Duration // since when it has waiters
+	passed  int           // turns since then
 }
 
 // first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
 // scouts. If callers have a short timeout that they did not declare, the scouts show it while all others can still get an answer.
 func (c *client) first() *waiter {
 	e, oldest, newest := c.waiters.Front(), c.oldest(), c.waiters.Back().Value.(*waiter)
-	if c.grows > 0 && !c.Patient && newest.arrived-oldest.arrived < min(scoutsStay, (oldest.deadline-oldest.arrived)/answerShare) {
+	mayStay := !c.Patient && !oldest.Resumes
+	if c.grows > 0 && mayStay && newest.arrived-oldest.arrived < min(scoutsStay, (oldest.deadline-oldest.arrived)/answerShare) {
 		for range min(scouts, c.waiters.Len()-1) {
 			e = e.Next()
 		}
@@ -159,15 +168,17 @@ func (q *queues) Enter(ctx context.Context, r Request) (t Ticket, err error) {
 
 // passes reports whether a new request of c need not wait.
 func (q *queues) passes(c *client, cost int) bool {
-	if c.waiters.Len() > 0 || !q.of.fits(c.held, cost) {
-		return false
-	}
-	for e := q.active.Front(); e != nil && c.held > 0; e = e.Next() {
+	return c.waiters.Len() == 0 && q.of.fits(c.held, cost) && (c.held <= q.modest || !q.poorerWaits(c))
+}
+
+// poorerWaits reports whether a client waits that holds less than c.
+func (q *queues) poorerWaits(c *client) bool {
+	for e := q.active.Front(); e != nil; e = e.Next() {
 		if other := e.Value.(*client); other.waiters.Len() > 0 && other.held < c.held {
-			return false
+			return true
 		}
 	}
-	return true
+	return false
 }
 
 func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
@@ -184,7 +195,13 @@ func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Re
 	if !r.Deadline.IsZero() {
 		w.deadline = r.Deadline.Sub(q.start)
 	}
+	if c.waiters.Len() == 0 {
+		c.stands, c.passed = now, 0
+	}
 	w.place = c.waiters.PushBack(w)
+	if r.Resumes {
+		c.waiters.MoveToFront(w.place)
+	}
 	q.waiting.Add(1)
 	q.activate(c)
 	return w
@@ -220,7 +237,7 @@ func (q *queues) fill(now time.Duration) {
 			continue
 		}
 		w.admitted, w.ticket = now, q.admit(c, w.Cost, w)
-		c.turns++
+		c.turns, c.passed = c.turns+1, c.passed+1
 		q.active.MoveToBack(c.turn)
 		q.end(c, w, nil)
 	}
@@ -242,7 +259,7 @@ func (q *queues) next() (best *client) {
 			best = c
 		}
 	}
-	if best == nil || best.held > blocked {
+	if best == nil || best.held > max(blocked, q.modest) {
 		return nil
 	}
 	return best

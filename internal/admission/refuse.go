@@ -107,13 +107,29 @@ func (q *queues) tick() {
 
 // sweep ends the waits of a client that may not continue.
 func (q *queues) sweep(now time.Duration, c *client) {
-	for e := c.waiters.Front(); e != nil; {
-		w, first := e.Value.(*waiter), e.Prev() == nil
+	for e, ahead := c.waiters.Front(), 0; e != nil; {
+		w := e.Value.(*waiter)
 		e = e.Next()
-		if err := q.hopeless(now, c, w, first); err != nil {
+		switch err := q.hopeless(now, c, w, ahead == 0); {
+		case err != nil:
 			q.giveUp(now, c, w, err)
+		case w.Steady && c.outOfReach(now, w, ahead):
+			q.giveUp(now, c, w, ErrOverload)
+		default:
+			ahead++
 		}
 	}
+}
+
+// outOfReach reports whether the turn of a request behind so many others would come clearly after its deadline. It first
+// watches the queue for a part of the request's time.
+func (c *client) outOfReach(now time.Duration, w *waiter, ahead int) bool {
+	watched := now - c.stands
+	if c.passed < leastInVain || watched < times(w.deadline-w.arrived, standShare) {
+		return false
+	}
+	done := c.passed + c.held/max(w.Cost, 1) // those in progress may be about to end
+	return watched/time.Duration(done)*time.Duration(ahead) > times(w.deadline-now, leastStep)
 }
 
 // hopeless returns an error if the request may wait no longer. Request.Gone may cost a system call, so it is called only

@@ -1,0 +1,62 @@
+package admission
+
+import "context"
+
+type (
+	admittedKey struct{}
+	callerKey   struct{}
+	meterKey    struct{}
+)
+
+// WithAdmitted returns a context for the calls of a server that has gates of its own. Later gates let those calls pass:
+// a second queue would hide the latency that the first gate measures.
+func WithAdmitted(ctx context.Context) context.Context {
+	return context.WithValue(ctx, admittedKey{}, true)
+}
+
+// Admitted reports whether ctx comes from WithAdmitted.
+func Admitted(ctx context.Context) bool { return ctx.Value(admittedKey{}) != nil }
+
+// callerContext takes one allocation, where context.WithValue would take two.
+type callerContext struct {
+	context.Context //nolint:containedctx // it is a context
+	caller          Caller
+}
+
+func (c *callerContext) Value(key any) any {
+	if key == (callerKey{}) {
+		return &c.caller
+	}
+	return c.Context.Value(key)
+}
+
+// WithCaller returns a context whose calls use the shares of caller.
+func WithCaller(ctx context.Context, caller Caller) context.Context {
+	return &callerContext{ctx, caller}
+}
+
+// CallerOf returns the caller of WithCaller, or the zero Caller.
+func CallerOf(ctx context.Context) Caller {
+	if caller, ok := ctx.Value(callerKey{}).(*Caller); ok {
+		return *caller
+	}
+	return Caller{}
+}
+
+// ShareHeader is the gRPC metadata with which a gateway tells its clients apart for a node's queues.
+const ShareHeader = "kring-share"
+
+// WithMeter returns a context whose reads of several keys report their bytes to fits, as they arrive. If that returns
+// false, the read fails. fits must be safe for concurrent use.
+func WithMeter(ctx context.Context, fits func(bytes int) bool) context.Context {
+	return context.WithValue(ctx, meterKey{}, fits)
+}
+
+// CostlyListing is what a listing reports to its meter once a node has found it costly, before that node reads its keys.
+const CostlyListing = 256 << 10
+
+// Meter counts bytes with the meter of ctx, if it has one. It reports whether the read may continue.
+func Meter(ctx context.Context, bytes int) bool {
+	fits, ok := ctx.Value(meterKey{}).(func(int) bool)
+	return !ok || fits(bytes)
+}

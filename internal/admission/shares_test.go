@@ -1,0 +1,93 @@
+package admission
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestOneClientLeavesRoom(t *testing.T) {
+	for want, b := range map[int]*Budget{224: NewBudget(256), 248: NewPlaces(256), 256: NewTurns(256)} {
+		got := 0
+		for b.TryCharge(Caller{}, 1) {
+			got++
+		}
+		require.Equal(t, want, got)
+		require.Equal(t, want < 256, b.TryCharge(Caller{Client: "next"}, 1))
+	}
+}
+
+func TestGrowthStaysWithinTheShare(t *testing.T) {
+	b := NewBudget(80)
+	var first, second Ticket
+	require.True(t, b.Grow(&first, Caller{}, 1) && b.Grow(&first, Caller{}, 80), "a single request may need all")
+	require.True(t, b.Grow(&first, Caller{}, 10) && b.Grow(&second, Caller{}, 10) && b.Grow(&second, Caller{}, 60))
+	require.False(t, b.Grow(&second, Caller{}, 61))
+}
+
+func TestALargeRequestHoldsBackOnlyLargeHolders(t *testing.T) {
+	virtual(t, "it does not fit for long", func(t *testing.T) {
+		b, modest, large := NewBudget(160), Caller{Client: "modest"}, Caller{Client: "large"}
+		b.Charge(modest, 5)
+		b.Charge(large, 50)
+		go func() {
+			_, err := b.Enter(t.Context(), Request{Cost: 150})
+			assert.Error(t, err)
+		}()
+		synctest.Wait()
+		require.True(t, b.Resize(new(Ticket), modest, 1, false))
+		require.False(t, b.Resize(new(Ticket), large, 1, false))
+	})
+}
+
+func TestAFirstRequestPassesAGateThatFewClientsFill(t *testing.T) {
+	virtual(t, "full", func(t *testing.T) {
+		g := NewGate()
+		passes := func(client int) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+			defer cancel()
+			_, err := g.Enter(ctx, Request{Caller: Caller{Client: strconv.Itoa(client)}, Cost: 1})
+			return err == nil
+		}
+		for range initialLimit {
+			require.True(t, passes(0))
+		}
+		for client := 1; client < leastInside; client++ {
+			require.True(t, passes(client))
+			require.False(t, passes(client))
+		}
+		require.False(t, passes(leastInside))
+	})
+}
+
+func TestASteadyQueueRefusesEarly(t *testing.T) {
+	for burst, want := range map[int]struct{ served, early int64 }{90: {90, 0}, 300: {94, 170}} {
+		virtual(t, strconv.Itoa(burst), func(t *testing.T) {
+			b, began := NewTurns(1), time.Now()
+			var served, early atomic.Int64
+			var all sync.WaitGroup
+			for range burst {
+				all.Go(func() {
+					ticket, err := b.Enter(t.Context(), Request{Cost: 1, Steady: true, Deadline: began.Add(10 * time.Second)})
+					if err == nil {
+						<-time.After(100 * time.Millisecond)
+						ticket.Leave()
+						served.Add(1)
+					} else if time.Since(began) < 3*time.Second {
+						early.Add(1)
+					}
+				})
+			}
+			all.Wait()
+			require.GreaterOrEqual(t, served.Load(), want.served)
+			require.GreaterOrEqual(t, early.Load(), want.early)
+		})
+	}
+}
