@@ -3,7 +3,11 @@ package client
 import (
 	"context"
 	"errors"
+	"hash/maphash"
+	"strconv"
 	"time"
+
+	"google.golang.org/grpc/metadata"
 
 	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -31,15 +35,43 @@ func (n *node) enter(ctx context.Context, q *call, w *waiter) (admission.Ticket,
 	r := admission.Request{Cost: admission.Cost(len(q.parts), w.bytes), Deadline: w.deadline}
 	r.Patient = q.doubt // only the node's answer can end the doubt
 	ticket, err := gate.Enter(ctx, r)
+	return ticket, n.noTurn(ctx, err)
+}
+
+// enterCrowd shares the upper half of the node's limit of requests between the clients of a gateway. One call of a
+// client can become hundreds of requests, which must not make admit refuse those of other clients.
+func (n *node) enterCrowd(ctx context.Context, w *waiter) (admission.Ticket, *kverr.Error) {
+	if n.requests.Load() < n.limits.requests/2 || !admission.Admitted(ctx) {
+		return admission.Ticket{}, nil
+	}
+	ticket, err := n.crowd.Enter(ctx, admission.Request{Caller: admission.CallerOf(ctx), Cost: 1, Deadline: w.deadline})
+	return ticket, n.noTurn(ctx, err)
+}
+
+// noTurn converts the error of one of the node's queues, which may be nil.
+func (n *node) noTurn(ctx context.Context, err error) *kverr.Error {
 	switch {
 	case err == nil:
-		return ticket, nil
+		return nil
 	case errors.Is(err, admission.ErrOverload), errors.Is(err, admission.ErrLate):
-		return ticket, kverr.Retry(kverr.Busy, time.Second, "node "+string(n.id)+" is overloaded: the request was not sent; send fewer requests")
-	case ctx.Err() == nil && errors.Is(err, context.DeadlineExceeded):
-		return ticket, errTimeout
+		return kverr.Retry(kverr.Busy, time.Second,
+			"node "+string(n.id)+" is overloaded: the request was not sent; send fewer requests")
+	case ctx.Err() == nil:
+		return errTimeout
 	}
-	return ticket, contextError(ctx)
+	return contextError(ctx)
+}
+
+// errNoRoom ends a read whose bytes admission.Meter has refused. The owner of the meter replaces it.
+var errNoRoom = kverr.New(kverr.Busy, "the caller has no memory for the values")
+
+// withShare tells a node for which client of a gateway a call is. That name may be a token, so only its hash travels.
+func withShare(ctx context.Context) context.Context {
+	name := admission.CallerOf(ctx).Client
+	if name == "" {
+		return ctx
+	}
+	return metadata.AppendToOutgoingContext(ctx, admission.ShareHeader, strconv.FormatUint(maphash.String(hashSeed, name), 36))
 }
 
 // leave ends the turn of an attempt. The time of a refusal says nothing about the node's queue.

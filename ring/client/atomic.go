@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -96,6 +97,9 @@ func (c *Client) transact(ctx context.Context, q *call) ([]OpResult, error) {
 	resp, err := c.do(ctx, q)
 	if err != nil && kverr.CodeOf(err) != kverr.PreconditionFailed {
 		return nil, err
+	}
+	if q.returnsValues() && !admission.Meter(ctx, bytesOfValues(resp)) {
+		return nil, errNoRoom
 	}
 	return q.results(resp, c.HasLevel(ring.AnyKeysLevel)), err
 }

@@ -213,6 +213,11 @@ func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) o
 	if err != nil {
 		return outcome{err: err}
 	}
+	place, err := n.enterCrowd(ctx, w)
+	if err != nil {
+		return outcome{err: err, full: true}
+	}
+	defer place.Leave()
 	if err := n.admit(w.bytes); err != nil {
 		return outcome{err: err, full: true}
 	}
@@ -227,13 +232,12 @@ func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) o
 	if q.mutation {
 		c.number(q, w)
 	}
-	if q.unary {
-		n.single(ctx, w)
-	} else {
-		n.do(ctx, w)
-	}
+	err = n.exchange(ctx, q, w)
 	leave(&ticket, w)
 	n.release(w.bytes)
+	if err != nil {
+		return outcome{err: err, full: true}
+	}
 	if w.err == nil {
 		c.committed.learn(q.partition, w.response)
 	}

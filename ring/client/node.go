@@ -38,6 +38,8 @@ type node struct {
 	client        kringv1.DataServiceClient
 	small, large  *batchStream
 	reads, writes *admission.Gate
+	crowd         *admission.Budget // see enterCrowd
+	answers       largeReads
 	received      *atomic.Uint64 // bytes; 0 unless limits.countsBytes
 
 	// What callers wait for now, within limits.
@@ -65,6 +67,7 @@ func newNode(m *ring.Member, l limits, frames *atomic.Uint64, extra []grpc.DialO
 		id: m.Node, address: m.Address, limits: l, conn: conn, client: client,
 		small: newBatchStream(m.Node, conn, l.silent, frames), large: newBatchStream(m.Node, conn, l.silent, frames),
 		reads: admission.NewNodeGate(), writes: admission.NewNodeGate(), received: received,
+		crowd: admission.NewBudget(l.requests * 3 / 8), answers: largeReads{window: admission.NewBudget(largeWindow)},
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n, nil
@@ -74,13 +77,31 @@ func newNode(m *ring.Member, l limits, frames *atomic.Uint64, extra []grpc.DialO
 // stream in order, so other requests would wait while it checks and reads thousands of keys.
 const manyParts = 256
 
-// do sends w on the stream for its size; see batchStream.do.
-func (n *node) do(ctx context.Context, w *waiter) {
+// isLarge reports whether a request itself is too large for the stream for small ones.
+func (n *node) isLarge(w *waiter) bool {
+	parts := len(w.request.Parts)
+	return len(w.request.Value) >= n.limits.largeValue || parts > 0 && w.bytes >= n.limits.largeValue || parts > manyParts
+}
+
+// exchange sends w on the stream for its size and that of its answer. After an error, it has no answer and no effect.
+func (n *node) exchange(ctx context.Context, q *call, w *waiter) *kverr.Error {
 	if w.request.Near {
 		w.progress.Begin(n.received)
 	}
-	parts := len(w.request.Parts)
-	if len(w.request.Value) >= n.limits.largeValue || parts > 0 && w.bytes >= n.limits.largeValue || parts > manyParts {
+	switch {
+	case q.unary:
+		n.single(ctx, w)
+	case q.returnsValues():
+		return n.read(ctx, q, w)
+	default:
+		n.do(ctx, w, n.isLarge(w))
+	}
+	return nil
+}
+
+// do sends w on one of the streams; see batchStream.do.
+func (n *node) do(ctx context.Context, w *waiter, large bool) {
+	if large {
 		n.largeStart.Do(func() { n.start(n.large) })
 		n.large.do(ctx, w)
 		return

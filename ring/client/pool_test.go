@@ -228,7 +228,7 @@ func TestRequestThatMeetsANodeThatHasMoved(t *testing.T) {
 	defer putWaiter(w)
 	w.deadline = time.Now().Add(time.Minute)
 	c.fill(w, &q)
-	chosen.do(t.Context(), w)
+	chosen.do(t.Context(), w, false)
 	o := judge(w)
 	requireCode(t, kverr.Unavailable, o.err)
 	require.False(t, o.sent)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -368,12 +369,18 @@ func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []sc
 		if !r.await(ctx, group) {
 			parts[i].err = contextError(ctx)
 		} else if resp := r.answer(index); resp != nil {
-			parts[i] = s.partOf(src, resp)
+			parts[i] = s.partOf(ctx, src, resp)
 		} else if r.err != nil {
 			parts[i].err = r.err
 		} else {
 			alone = append(alone, i)
 		}
+	}
+	if group != nil && len(alone) > 0 && !admission.Meter(ctx, admission.CostlyListing) {
+		for _, i := range alone {
+			parts[i].err = errNoRoom
+		}
+		return parts, nil
 	}
 	return parts, alone
 }
@@ -468,11 +475,11 @@ func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequ
 		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil, Positions: s.applied != nil,
 		Frozen: s.frozen, Keys: s.keys, Partial: true,
 	}
-	resp, err := src.node.client.Scan(ctx, req)
+	resp, err := src.node.client.Scan(withShare(ctx), req)
 	if err != nil {
 		return scanPart{err: scanError(src.node, err)}
 	}
-	return s.partOf(src, resp)
+	return s.partOf(ctx, src, resp)
 }
 
 // scanPatience returns how long a listing waits for one node. A node that hangs must leave time to ask the one that takes over.
@@ -486,7 +493,14 @@ func scanError(n *node, err error) *kverr.Error {
 }
 
 // partOf interprets the answer of a source's node.
-func (s *scan) partOf(src *scanSource, resp *kringv1.ScanResponse) scanPart {
+func (s *scan) partOf(ctx context.Context, src *scanSource, resp *kringv1.ScanResponse) scanPart {
+	bytes := 0
+	for _, item := range resp.GetItems() {
+		bytes += len(item.GetKey()) + len(item.GetValue())
+	}
+	if !admission.Meter(ctx, bytes) {
+		return scanPart{err: errNoRoom}
+	}
 	part := scanPart{items: resp.GetItems(), more: resp.GetMore()}
 	if refused := resp.GetRefused(); len(refused) > 0 {
 		a := refused[0].GetAnswer()

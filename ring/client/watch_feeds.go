@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/status"
 
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -28,7 +28,7 @@ const (
 // feeds runs a hub: it has the lock, the streams and the clock.
 type feeds struct {
 	client    *Client
-	scans     *semaphore.Weighted
+	scans     *admission.Budget
 	asked     atomic.Uint64 // scans for the position of all partitions that have begun
 	present   atomic.Pointer[present]
 	scanStall atomic.Pointer[Stall] // of the last scan of all partitions; nil: it had none
@@ -48,7 +48,7 @@ type present struct {
 
 func newFeeds(c *Client) *feeds {
 	return &feeds{
-		client: c, scans: semaphore.NewWeighted(maxWatchScans),
+		client: c, scans: admission.NewTurns(maxWatchScans),
 		work: make(chan struct{}, 1), running: map[*feed]context.CancelFunc{},
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -111,10 +112,16 @@ func (w *watchRun) scanOnce(ctx context.Context, timeout time.Duration, use func
 	if feeds := w.client.feeds; w.scope.count > 1 {
 		waiting, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		if feeds.scans.Acquire(waiting, 1) != nil {
+		// Only the end of waiting may end the wait, because the caller then tries again.
+		turn, err := feeds.scans.Enter(waiting, admission.Request{
+			Caller: admission.Caller{Client: admission.CallerOf(ctx).Client, Patient: true}, Cost: 1,
+			Deadline: time.Now().Add(time.Hour),
+		})
+		if err != nil {
+			<-waiting.Done()
 			return feeds.scanStall.Load(), contextError(waiting)
 		}
-		defer feeds.scans.Release(1)
+		defer turn.Leave()
 		defer func() { feeds.scanStall.Store(stall) }()
 	}
 	attempt, cancel := context.WithTimeout(ctx, timeout)
