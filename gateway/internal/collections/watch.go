@@ -75,12 +75,11 @@ func (s Store) shownChanges(
 // shownInTurn bounds the memory of many watches that get one change. A watch waits for a partition that does not answer.
 func (s Store) shownInTurn(ctx context.Context, item *client.Item) (client.Item, error) {
 	for pause := (backoff.Backoff{Base: 50 * time.Millisecond, Max: time.Second}); ; {
-		done, err := s.core.AwaitRead(ctx, tree.PartFactor)
-		if err != nil {
-			return client.Item{}, err
-		}
-		shown, err := s.shown(ctx, item)
-		done()
+		var shown client.Item
+		err := s.core.Reads.Run(ctx, s.core.Limits.MostRead(tree.PartFactor), func(ctx context.Context) (err error) {
+			shown, err = s.shown(ctx, item)
+			return err
+		})
 		if !kverr.Retryable(kverr.CodeOf(err)) || err == nil || !backoff.Pause(ctx, pause.Next()) {
 			return shown, err
 		}

@@ -38,6 +38,7 @@ func newAdmission(c *Core) *Admission {
 	a.stats = map[string]func() admission.Stats{
 		"read": a.reads.Stats, "write": a.writes.Stats, "listing": a.listings.Stats,
 		"request": c.Requests.Stats, "body": c.Bodies.Stats, "answer": c.Answers.Stats, "connection": c.Connections.Stats,
+		"collect": c.Reads.budget.Stats, "page": c.Reads.pages.Stats, "processor": c.Processors.Stats,
 	}
 	return a
 }
@@ -62,6 +63,9 @@ func (a *Admission) Enter(ctx context.Context, writes bool, r admission.Request)
 	ticket, err := a.gate(writes).Enter(ctx, r)
 	return ticket, explainRefusal(err, errNoTurn)
 }
+
+// ListingCost is the cost of a listing or a count, which asks every node.
+const ListingCost = 16
 
 // EnterListing is Enter for a listing or a count.
 func (a *Admission) EnterListing(ctx context.Context, r admission.Request) (admission.Ticket, error) {

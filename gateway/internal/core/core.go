@@ -10,13 +10,14 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"runtime"
 	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/concern"
@@ -77,6 +78,8 @@ type Core struct {
 	Requests    *Budget // in flight, at most Limits.MaxInFlight
 	Bodies      *Budget // bytes of requests in memory, at most Limits.MaxBodyBytes
 	Answers     *Budget // bytes of values being sent, at most Limits.MaxAnswerBytes
+	Reads       *Reads  // bytes of values being collected, at most Limits.MaxAnswerBytes
+	Processors  *Budget // for long computations
 	Connections *Slots  // at most Limits.MaxConnections
 
 	Panics    prometheus.Counter // that a door has caught
@@ -85,8 +88,7 @@ type Core struct {
 	config     Config
 	heartbeats *prometheus.CounterVec
 	latencies  *latencies
-	zoneReads  zoneReads           // used only by heartbeats
-	reads      *semaphore.Weighted // see AwaitRead
+	zoneReads  zoneReads // used only by heartbeats
 
 	stopping atomic.Bool   // Run's context has ended
 	ending   chan struct{} // closed after Limits.ShutdownDelay
@@ -98,7 +100,7 @@ type Core struct {
 
 // New builds a Core from a valid config. It starts nothing.
 func New(config Config) (*Core, error) {
-	now := time.Now()
+	now, processors := time.Now(), min(runtime.GOMAXPROCS(0), runtime.NumCPU())
 	c := &Core{
 		ID: config.ID, Version: config.Version, Started: now, Limits: config.Limits, Client: newClient(config.Client),
 		Log:      cmp.Or(config.Logger, slog.Default()).With("gateway", config.ID),
@@ -107,10 +109,12 @@ func New(config Config) (*Core, error) {
 		Requests:    newBudget(int64(config.MaxInFlight), "requests in flight"),
 		Bodies:      newBudget(config.MaxBodyBytes, "bytes for values that it receives"),
 		Answers:     newBudget(config.MaxAnswerBytes, "bytes for values that it sends"),
+		Reads:       newReads(config.MaxAnswerBytes),
+		Processors:  NewBudget(admission.NewTurns(int64(processors)), "processors for scripts and large replies"),
 		Connections: NewSlots(config.MaxConnections, cmp.Or(config.MaxWaitingConnections, defaultWaitingConnections)),
 
 		config: config, latencies: newLatencies(now), ending: make(chan struct{}), learned: make(chan struct{}),
-		refusals: rate.Sometimes{Interval: time.Second}, reads: semaphore.NewWeighted(config.MaxAnswerBytes),
+		refusals: rate.Sometimes{Interval: time.Second},
 	}
 	c.Traffic = traffic.NewObserver(c.Log, config.AuditWrites)
 	c.Admission = newAdmission(c)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -47,11 +48,16 @@ func newCore(t *testing.T, change ...func(*Config)) *Core {
 
 func TestBudget(t *testing.T) {
 	b := newBudget(10, "bytes")
-	require.NoError(t, b.Take(11), "nothing else is counted")
-	require.Equal(t, kverr.Busy, kverr.CodeOf(b.Take(1)))
-	b.Release(11)
-	require.NoError(t, b.Take(10))
-	require.ErrorContains(t, b.Take(1), "has reached its limit of bytes")
+	take := func(n int) error {
+		_, err := b.Take(admission.Caller{}, n)
+		return err
+	}
+	release, err := b.Take(admission.Caller{}, 11)
+	require.NoError(t, err, "nothing else is counted")
+	require.Equal(t, kverr.Busy, kverr.CodeOf(take(1)))
+	release()
+	require.NoError(t, take(10))
+	require.ErrorContains(t, take(1), "has reached its limit of bytes")
 	require.EqualValues(t, 10, b.Used(), "a refusal counts nothing")
 	b.Force(5)
 	require.EqualValues(t, 15, b.Used())

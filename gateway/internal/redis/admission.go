@@ -28,6 +28,11 @@ type admitted struct {
 // clientName returns the name under which the connection's commands wait.
 func (c *conn) clientName() string { return core.ClientName(c.caller.Secret(), c.address) }
 
+func (c *conn) share() admission.Caller { return admission.Caller{Client: c.clientName()} }
+
+// inShare returns a context whose calls use the shares of the connection's client.
+func (c *conn) inShare() context.Context { return admission.WithCaller(c.ctx, c.share()) }
+
 // takeSlot waits briefly for a slot, which a connection of REST may give up. Redis's connections last, so they cannot take
 // turns. They count for their host, apart from its REST connections.
 func (c *conn) takeSlot() (slot *core.Slot, ok bool) {
@@ -95,7 +100,7 @@ func (c *conn) enter(tasks []*task, keys, bytes int) (err error) {
 	if !slices.ContainsFunc(tasks, (*task).needsCluster) {
 		return nil
 	}
-	r := admission.Request{Caller: admission.Caller{Client: c.clientName()}, Cost: 1, Deadline: time.Now().Add(c.config.clientTimeout), Gone: c.gone}
+	r := admission.Request{Caller: c.share(), Cost: 1, Deadline: time.Now().Add(c.config.clientTimeout), Gone: c.gone}
 	for _, t := range tasks {
 		t.caller = r.Caller
 	}
@@ -120,6 +125,7 @@ func (c *conn) enter(tasks []*task, keys, bytes int) (err error) {
 	if writes := slices.ContainsFunc(tasks, func(t *task) bool { return t.writes }); writes || !slices.ContainsFunc(tasks, (*task).lists) {
 		c.ticket, err = c.Admission.Enter(c.ctx, writes, r)
 	} else {
+		r.Cost = core.ListingCost
 		c.ticket, err = c.Admission.EnterListing(c.ctx, r)
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 type allowance struct {
 	budget   *core.Budget
 	caller   admission.Caller
+	retries  bool // its command can run again after a wait, so it takes no more than the share
 	used     int
 	reserved int // the ticket holds at least this
 	ticket   admission.Ticket
@@ -21,11 +22,16 @@ const freeBytes = 4 << 10
 
 // resize changes the used bytes by n, and reports whether there was room.
 func (a *allowance) resize(n int, force bool) bool {
-	if !a.budget.Resize(&a.ticket, a.caller, max(a.used+n-freeBytes, a.reserved), force) {
-		return false
+	var fits bool
+	if cost := max(a.used+n-freeBytes, a.reserved); a.retries && !force {
+		fits = a.budget.Grow(&a.ticket, a.caller, cost)
+	} else {
+		fits = a.budget.Resize(&a.ticket, a.caller, cost, force)
 	}
-	a.used += n
-	return true
+	if fits {
+		a.used += n
+	}
+	return fits
 }
 
 // take never waits.
@@ -51,11 +57,18 @@ func (a *allowance) unreserve() {
 	a.release(0)
 }
 
-// pass empties the allowance, and returns the bytes that the caller must release from the budget.
-func (a *allowance) pass() int {
-	counted := max(a.used-freeBytes, 0)
-	a.budget.Force(int64(counted))
+// nextTry returns the bytes to reserve after n more did not fit. Doubling bounds the number of tries.
+func (a *allowance) nextTry(n int) int {
+	need := a.used + n
+	return max(need, min(2*need, int(a.budget.Limit())*3/4))
+}
+
+func (a *allowance) close() {
 	a.used = 0
 	a.unreserve()
-	return counted
+}
+
+// answerMemory returns an empty allowance for answers.
+func (s *Server) answerMemory(caller admission.Caller) allowance {
+	return allowance{budget: s.Answers, caller: caller, retries: true}
 }

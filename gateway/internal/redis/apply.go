@@ -54,6 +54,10 @@ func (at *attempt) apply(o operation, ready *string) (result command.Result, err
 	for _, u := range o.uses {
 		at.assumeStored(u)
 	}
+	const commandSteps = 16
+	if err := at.compute(commandSteps); err != nil {
+		return result, err
+	}
 	var before []slot
 	bytes, keys := at.bytes, keyspace{at, o.db, o.rights}
 	if o.spec.Writes() {
@@ -195,10 +199,12 @@ func (k keyspace) Put(key string, e *command.Entry) {
 }
 
 func (k keyspace) StoreCursor(key, name string) (uint64, error) {
+	k.at.rest()
 	cursor, err := k.at.cursors.store(k.at.ctx, memberCursor(k.db.NameOf(key), name), k.rights)
 	return cursor, ofRead(err)
 }
 
 func (k keyspace) LoadCursor(key string, cursor uint64) (string, error) {
+	k.at.rest()
 	return k.at.cursors.loadMember(k.at.ctx, cursor, k.db.NameOf(key), k.rights)
 }

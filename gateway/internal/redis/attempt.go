@@ -21,7 +21,10 @@ type attempt struct {
 	*Server
 	reading
 	pass
-	ctx       context.Context
+	computing
+	tasks     []*task
+	limit     *timeLimit
+	ctx       context.Context // of limit
 	lessons   *lessons
 	env       command.Env
 	keyLimit  int
@@ -31,7 +34,7 @@ type attempt struct {
 	first     pubsub.Receipt // of the first message, after the commit
 	memory    allowance
 	began     time.Time
-	waited    time.Duration // for the reads of keys
+	waited    time.Duration // for the reads of keys, for a processor, and for other scripts
 	pagesRead int
 	staged    bool // a tree has stored pages before the commit
 }
@@ -77,14 +80,14 @@ var (
 )
 
 // runAttempt runs tasks and commits their changes. After an error that is not uncertain, nothing was written.
-func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons) error {
+func (s *Server) runAttempt(limit *timeLimit, tasks []*task, lessons *lessons) error {
 	at := &attempt{
-		Server: s, ctx: ctx, lessons: lessons, shared: len(tasks) > 1, began: time.Now(), keyLimit: s.maxKeys(),
-		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: allowance{budget: s.Answers},
+		Server: s, tasks: tasks, limit: limit, ctx: limit.ctx,
+		lessons: lessons, shared: len(tasks) > 1, began: time.Now(), keyLimit: s.maxKeys(),
+		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: s.answerMemory(tasks[0].caller),
 	}
-	at.memory.caller = tasks[0].caller
 	if lessons.memory > 0 {
-		if err := at.memory.reserve(ctx, lessons.memory, nil); err != nil {
+		if err := at.memory.reserve(at.ctx, lessons.memory, nil); err != nil {
 			return err
 		}
 	}
@@ -102,8 +105,8 @@ func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons
 	}
 	defer func() {
 		at.releaseServed() // after a panic
-		at.memory.unreserve()
-		at.memory.release(at.memory.used)
+		at.rest()
+		at.memory.close()
 	}()
 	err := at.endService(tasks, at.run(tasks))
 	at.endReservation()
@@ -122,13 +125,31 @@ func (s *Server) runAttempt(ctx context.Context, tasks []*task, lessons *lessons
 			t.receipt = at.first.Plus(t.published - 1)
 		}
 	}
-	for _, t := range slices.Backward(tasks) {
-		if len(t.steps) > 0 {
-			t.held = at.memory.pass() // the answers point into the values that were read
-			break
+	at.passMemory()
+	return nil
+}
+
+// passMemory leaves the attempt's memory to its tasks, because their answers point into the values that were read.
+func (at *attempt) passMemory() {
+	left := max(at.memory.used-freeBytes, 0)
+	var last *task
+	for _, t := range at.tasks {
+		if len(t.steps) > 0 && left > 0 {
+			own := min(t.answer.Size(), left)
+			at.Answers.Charge(t.caller, own)
+			t.held, left, last = t.held+own, left-own, t
 		}
 	}
-	return nil
+	if last != nil {
+		at.Answers.Charge(last.caller, left)
+		last.held += left
+	}
+}
+
+// releaseAnswer returns the memory of a task's answer.
+func (s *Server) releaseAnswer(t *task) {
+	s.Answers.Charge(t.caller, -t.held)
+	t.held = 0
 }
 
 func (at *attempt) run(tasks []*task) error {
@@ -164,6 +185,7 @@ func (at *attempt) run(tasks []*task) error {
 }
 
 func (at *attempt) runPass(tasks []*task, uses []use) error {
+	defer at.rest()
 	at.pass, at.env.Now = pass{slots: make(map[string]*slot, len(uses))}, wallclock.Now().UnixMilli()
 	for _, t := range tasks {
 		for i := range t.steps {
@@ -200,7 +222,7 @@ func (at *attempt) runPass(tasks []*task, uses []use) error {
 			}
 		}
 		for _, t := range batch {
-			if err := at.runTask(t); err != nil {
+			if err := at.runOwnTime(t); err != nil {
 				return err
 			}
 			if err := at.serveAll(); err != nil {
@@ -260,9 +282,7 @@ func (at *attempt) take(bytes int) error {
 		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it, or give the gateway more memory", limit>>20), ofAttempt: true}
 	}
 	if at.memory.take(bytes) != nil {
-		// Doubling bounds the number of attempts.
-		need := at.memory.used + bytes
-		at.lessons.memory = max(need, min(2*need, int(at.Answers.Limit())*3/4))
+		at.lessons.memory = at.memory.nextTry(bytes)
 		return errNeedsMemory
 	}
 	return nil

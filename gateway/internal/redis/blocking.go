@@ -55,7 +55,7 @@ func (c *conn) runBlocking(t *task, bytes int) {
 		t.answer = o.Answer
 	}
 	if c.closing && !o.Served {
-		c.Answers.Release(int64(t.held))
+		c.releaseAnswer(t)
 		return
 	}
 	c.finish(t, took)
@@ -195,7 +195,7 @@ func (c *conn) giveBack(undo []string) {
 		}
 		<-time.After(retryPause)
 	}
-	c.Answers.Release(int64(t.held))
+	c.releaseAnswer(t)
 	t.fail(err)
 	if t.answer.Failed() {
 		c.Log.Error("a Redis client has left during a blocking pop, and its element may be lost", "key", undo[1], "error", t.answer.Text)

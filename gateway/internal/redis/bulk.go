@@ -59,14 +59,14 @@ var (
 
 // settleBulk is settle for a bulk task.
 func (s *Server) settleBulk(t *task, began time.Time) error {
-	ctx, cancel := context.WithDeadline(s.ctx, began.Add(bulkTimeouts*s.config.commandTimeout))
-	defer cancel()
+	limit := s.newTimeLimit([]*task{t}, began.Add(bulkTimeouts*s.config.commandTimeout))
+	defer limit.end()
 	tasks, b := []*task{t}, &bulk{known: map[string]*client.OpResult{}, guarded: s.level() >= ring.GuardLevel}
 	s.turns.prolong(keysToWrite(tasks))
 	for l := (lessons{mostServed: maxServed, bulk: b}); ; b.tries++ {
-		err := s.runAttempt(ctx, tasks, &l)
+		err := s.runAttempt(limit, tasks, &l)
 		switch {
-		case err != nil && ctx.Err() != nil && !uncertain(err) && !isLimit(err):
+		case err != nil && limit.ctx.Err() != nil && !uncertain(err) && !isLimit(err):
 			return errBulkTimeout
 		case errors.Is(err, errConflict):
 			s.metrics.repeats.Inc()

@@ -27,7 +27,7 @@ func (at *attempt) commit(watched map[string]client.Condition) error {
 	ops = pages.operations(ops)
 	switch {
 	case len(at.messages) > 0 && len(ops) == 0:
-		at.first, err = at.broker.Publish(at.messages, at.bytes)
+		at.first, err = at.broker.Publish(at.ctx, at.messages, at.bytes)
 	case len(at.messages) > 0:
 		// The first key's partition decides the transaction, and locks none of its keys. So publishers do not wait for each other.
 		at.first, err = at.broker.Send(at.messages, func(op client.Op) error { return at.writeIf(slices.Insert(ops, 0, op), watched) })

@@ -35,7 +35,8 @@ type conn struct {
 	out      *output.Queue
 	answers  []byte // encoded, and not yet passed to out
 	memory   allowance
-	arriving int // the memory of the command that is being read
+	listed   allowance // the keys of a listing, until they are encoded
+	arriving int       // the memory of the command that is being read
 
 	caller     *core.Caller
 	trusted    bool // the caller was valid at the last look
@@ -65,7 +66,7 @@ func newConn(s *Server, accepted net.Conn) *conn {
 	c := &conn{
 		Server: s, id: s.lastID.Add(1), socket: accepted, tcp: socket.Of(accepted),
 		out:    output.New(accepted, s.Answers, s.config.clientTimeout, &s.stats.sent),
-		memory: allowance{budget: s.Bodies}, caller: s.Caller(""), protocol: 2,
+		memory: allowance{budget: s.Bodies}, listed: allowance{budget: s.Answers}, caller: s.Caller(""), protocol: 2,
 	}
 	c.address, c.gone = accepted.RemoteAddr().String(), c.hasLeft
 	c.shown.opened = time.Now()
@@ -224,7 +225,23 @@ func (c *conn) run(requests []request) {
 
 // answer sends the answer to a command. took is how long the cluster needed for it.
 func (c *conn) answer(v resp.Value, took time.Duration) {
-	const flushBytes = 64 << 10
+	c.encode(v, took)
+	c.passOn(func() {})
+}
+
+// flushBytes is the size from which answers do not wait for later ones.
+const flushBytes = 64 << 10
+
+// passOn flushes the answers if they are large. It calls release once the output counts their memory, and before it waits.
+func (c *conn) passOn(release func()) {
+	sent := len(c.answers) >= flushBytes && c.send()
+	release()
+	if sent && !c.out.AwaitRoom() {
+		c.closing = true
+	}
+}
+
+func (c *conn) encode(v resp.Value, took time.Duration) {
 	code := ""
 	if v.Failed() {
 		code = codeOf(v)
@@ -232,32 +249,34 @@ func (c *conn) answer(v resp.Value, took time.Duration) {
 		c.stats.errors.Add(1)
 	}
 	c.Observe(took, code == codeUnavailable || code == codeUncertain || code == "OOM")
-	c.answers = v.Append(c.answers, c.protocol)
-	if len(c.answers) >= flushBytes {
-		c.flush()
-	}
+	c.appendAnswer(v)
 }
 
 // flush passes the answers to the socket. If the client is far behind with reading, flush waits for it.
 func (c *conn) flush() {
-	const keptBytes = 4 << 10
-	if len(c.answers) == 0 {
-		return
-	}
-	kept := c.out.Send(c.answers)
-	c.answers = c.answers[:0]
-	if kept || cap(c.answers) > keptBytes {
-		c.answers = nil
-	}
-	if !c.out.AwaitRoom() {
+	if c.send() && !c.out.AwaitRoom() {
 		c.closing = true
 	}
 }
 
+// send is flush without the wait. It reports whether there were answers.
+func (c *conn) send() bool {
+	const keptBytes = 4 << 10
+	if len(c.answers) == 0 {
+		return false
+	}
+	kept := c.out.SendFor(c.share(), c.answers)
+	c.answers = c.answers[:0]
+	if kept || cap(c.answers) > keptBytes {
+		c.answers = nil
+	}
+	return true
+}
+
 func (c *conn) close() {
 	c.subscriber.Leave()
-	c.memory.unreserve()
-	c.memory.release(c.memory.used)
+	c.memory.close()
+	c.listed.close()
 	defer c.socket.Close()
 	if !c.out.Finish() {
 		return

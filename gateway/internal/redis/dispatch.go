@@ -153,7 +153,12 @@ func (c *conn) runLocal(call *call) {
 		c.runPipeline()
 	}
 	if call.traits&stored != 0 {
-		if err := c.mayBegin(); err != nil {
+		err := c.mayBegin()
+		if err == nil && call.traits&listing != 0 {
+			defer c.leave()
+			err = c.enter([]*task{{steps: []step{{call: *call}}}}, 0, 0)
+		}
+		if err != nil {
 			c.refused(call.verb)
 			c.stats.end(call.verb, answerOf(err), 0)
 			c.enqueueAnswer(answerOf(err))
@@ -166,7 +171,11 @@ func (c *conn) runLocal(call *call) {
 		c.stats.end(call.verb, answer, time.Since(began))
 		c.observeLocal(call, answer)
 		if call.traits&listing != 0 {
+			c.leave()
 			c.Observe(time.Since(began), false)
+			c.encode(answer, core.NoLatency)
+			c.passOn(c.listed.close)
+			return
 		}
 		c.enqueueAnswer(answer)
 	}

@@ -20,7 +20,7 @@ var (
 var errConflict = kverr.New(kverr.Unavailable, "other writers changed the keys during every try: nothing was written, so try again")
 
 // errNeedsMemory says that other commands hold the memory that an attempt needs. The next attempt waits for it.
-var errNeedsMemory = kverr.New(kverr.Busy, "this gateway has reached its limit of bytes for values that it sends")
+var errNeedsMemory = kverr.New(kverr.Busy, "the command must wait for memory, and run again")
 
 var errStopping = kverr.New(kverr.Unavailable, "the gateway is stopping: nothing was written, so try again")
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
@@ -52,8 +53,7 @@ func (at *attempt) evaluate(t *task, s *step) (resp.Value, error) {
 	h := &scriptHost{at: at, task: t, step: s, db: s.db}
 	s.wrote = nil
 	keys, args := s.scriptArguments()
-	deadline, _ := at.ctx.Deadline()
-	answer, err := s.script.Run(h, keys, args, deadline)
+	answer, err := s.script.Run(h, keys, args)
 	if errors.Is(err, script.ErrOutOfTime) {
 		return resp.Null, at.outOfTime(err)
 	}
@@ -73,6 +73,13 @@ type scriptHost struct {
 }
 
 func (h *scriptHost) Take(bytes int) error { return h.at.take(bytes) }
+
+func (h *scriptHost) Compute(steps int) error {
+	if time.Now().After(h.at.limit.deadline) {
+		return script.ErrOutOfTime
+	}
+	return h.at.compute(steps)
+}
 
 func (h *scriptHost) Call(args []string) (resp.Value, error) {
 	answer, err := h.call(args)
@@ -139,8 +146,6 @@ func (h *scriptHost) call(args []string) (resp.Value, error) {
 
 // list runs KEYS or SCAN. They show the script's own changes, but other writers can add and delete keys until the script commits.
 func (h *scriptHost) list(args []string) (resp.Value, error) {
-	m := matches{db: h.db, memory: allowance{budget: h.at.Answers}}
-	defer func() { m.memory.release(m.memory.used) }()
 	o, refusal := command.ScanOptions{Pattern: args[1]}, command.CheckPattern(args[1])
 	isScan := strings.EqualFold(args[0], "scan")
 	if isScan {
@@ -151,11 +156,13 @@ func (h *scriptHost) list(args []string) (resp.Value, error) {
 	}
 	var next uint64
 	var err error
-	m.pattern = o.Pattern
+	h.at.rest()
+	m, used := newMatches(h.db, o.Pattern, &h.at.memory, &h.at.lessons.memory), h.at.memory.used
+	defer func() { h.at.memory.release(h.at.memory.used - used) }() // the script counts its own copy
 	if isScan {
-		next, err = h.at.scanPage(h.at.ctx, o, h.step.rights, &m)
+		next, err = h.at.scanPage(h.at.ctx, o, h.step.rights, m)
 	} else {
-		err = h.at.listAll(h.at.ctx, h.step.rights, &m)
+		err = h.at.listAll(h.at.ctx, h.step.rights, m)
 	}
 	if code := kverr.CodeOf(err); code == kverr.Forbidden || code == kverr.BadRequest {
 		return answerOf(err), nil

@@ -167,6 +167,7 @@ func (at *attempt) fill(keys []string) error {
 			return err
 		}
 		s.decoded = memory - len(value)
+		at.steps += s.decoded / bytesPerStep
 		var expiry command.Expiry
 		if !r.Attributes.Expires.IsZero() {
 			expiry = command.Expiry{At: r.Attributes.Expires.UnixMilli(), Left: max(r.TTL.Milliseconds(), 1)}
@@ -202,6 +203,7 @@ func (at *attempt) learn(keys []string) error {
 
 // record runs a read, and keeps its results.
 func (at *attempt) record(keys []string, read func() ([]client.OpResult, error)) error {
+	at.rest()
 	at.reads++
 	began := time.Now()
 	results, err := read()
@@ -237,7 +239,6 @@ func (at *attempt) readTogether(ctx context.Context, keys []string) ([]client.Op
 
 // readApart reads each partition once, at a moment of its own. The commit confirms the keys anyway.
 func (at *attempt) readApart(keys []string) ([]client.OpResult, error) {
-	const concurrent = 64
 	table, shares := at.Client.Table(), map[ring.PartitionID][]int{}
 	for i, key := range keys {
 		id := partitionOf(table, key)
@@ -246,15 +247,18 @@ func (at *attempt) readApart(keys []string) ([]client.OpResult, error) {
 	if len(shares) == 1 {
 		return at.readAtomic(at.ctx, keys)
 	}
-	done, err := at.AwaitRead(at.ctx, len(keys))
-	if err != nil {
-		return nil, err
-	}
-	defer done()
 	at.reads += len(shares) - 1
+	return at.readCounted(at.ctx, keys, func(ctx context.Context) ([]client.OpResult, error) {
+		return at.readShares(ctx, keys, shares)
+	})
+}
+
+// readShares reads keys. shares has their places, by partition.
+func (at *attempt) readShares(ctx context.Context, keys []string, shares map[ring.PartitionID][]int) ([]client.OpResult, error) {
+	const concurrent = 64
 	results := make([]client.OpResult, len(keys))
 	var bytes atomic.Int64
-	group, ctx := errgroup.WithContext(at.ctx)
+	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(concurrent)
 	for id, places := range shares {
 		group.Go(func() error {
@@ -288,10 +292,21 @@ func getsOf(keys []string) []client.Op {
 }
 
 func (s *Server) readAtomic(ctx context.Context, keys []string, options ...client.Option) ([]client.OpResult, error) {
-	done, err := s.AwaitRead(ctx, len(keys))
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	return s.Client.Atomic(ctx, getsOf(keys), options...)
+	return s.readCounted(ctx, keys, func(ctx context.Context) ([]client.OpResult, error) {
+		return s.Client.Atomic(ctx, getsOf(keys), options...)
+	})
+}
+
+// readCounted counts the values of a read while they arrive.
+func (s *Server) readCounted(
+	ctx context.Context, keys []string, read func(context.Context) ([]client.OpResult, error),
+) (results []client.OpResult, err error) {
+	err = s.Reads.Run(ctx, s.Limits.MostRead(len(keys)), func(ctx context.Context) error {
+		values, err := read(ctx)
+		if err == nil { // the values of a failed try must not stay in memory
+			results = values
+		}
+		return err
+	})
+	return results, err
 }

@@ -89,7 +89,7 @@ func (c *conn) flushDatabase(db layout.Database, deleted *uint64) error {
 		if err := c.mayFlushMore(); err != nil {
 			return err
 		}
-		n, err := c.Client.DeletePrefix(c.ctx, []byte(db), nil)
+		n, err := c.Client.DeletePrefix(c.inShare(), []byte(db), nil)
 		*deleted += n
 		return err
 	}

@@ -66,7 +66,9 @@ type matches struct {
 	db      layout.Database
 	pattern string
 	keys    []string
-	memory  allowance
+	bytes   int // of keys
+	most    int // of bytes
+	take    func(bytes int) error
 }
 
 func (m *matches) add(item *client.Item) error {
@@ -74,23 +76,54 @@ func (m *matches) add(item *client.Item) error {
 	if expires := item.Attributes.Expires; !expires.IsZero() && expires.Before(time.Now()) || !glob.Match(m.pattern, key) {
 		return nil
 	}
-	if m.memory.used > min(maxAnswerBytes, int(m.memory.budget.Limit())/2) {
-		return limitf("the keys have more than %d MiB: use SCAN", m.memory.used>>20)
+	if m.bytes > m.most {
+		return limitf("the keys have more than %d MiB: use SCAN", m.bytes>>20)
 	}
-	m.keys = append(m.keys, key)
-	return m.memory.take(len(item.Key) + 2*resp.ItemBytes)
+	bytes := len(item.Key) + 2*resp.ItemBytes
+	m.keys, m.bytes = append(m.keys, key), m.bytes+bytes
+	return m.take(bytes)
+}
+
+// newMatches returns matches that count in memory. If that has no room, they fail with errNeedsMemory, and set what the
+// next try should reserve.
+func newMatches(db layout.Database, pattern string, memory *allowance, reserve *int) *matches {
+	take := func(bytes int) error {
+		if memory.take(bytes) != nil {
+			*reserve = memory.nextTry(bytes)
+			return errNeedsMemory
+		}
+		return nil
+	}
+	return &matches{db: db, pattern: pattern, most: min(maxAnswerBytes, int(memory.budget.Limit())/2), take: take}
+}
+
+// collect runs a listing, whose keys count in c.listed. If they do not fit, it waits for memory and lists again.
+func (c *conn) collect(pattern string, list func(*matches) error) ([]string, error) {
+	c.listed = c.answerMemory(c.share())
+	for {
+		reserve := 0
+		m := newMatches(c.db, pattern, &c.listed, &reserve)
+		if err := list(m); reserve == 0 {
+			return m.keys, err
+		}
+		c.listed.close()
+		c.ticket.Skip()
+		const aPage = minScanKeys * 256 // so that the first tries do not end after a few keys each
+		if err := c.listed.reserve(c.ctx, max(reserve, aPage), c.gone); err != nil {
+			return nil, err
+		}
+	}
 }
 
 func (c *conn) keys(call *call) resp.Value {
-	m := matches{db: c.db, pattern: call.args[1], memory: allowance{budget: c.Answers}}
-	defer func() { m.memory.release(m.memory.used) }()
-	if refusal := command.CheckPattern(m.pattern); refusal.Failed() {
+	if refusal := command.CheckPattern(call.args[1]); refusal.Failed() {
 		return refusal
 	}
-	if err := c.listAll(c.ctx, call.rights, &m); err != nil {
+	keys, err := c.collect(call.args[1], func(m *matches) error { return c.listAll(c.inShare(), call.rights, m) })
+	if err != nil {
 		return answerOf(c.explain(err))
 	}
-	return resp.Bulks(m.keys)
+	return resp.Bulks(keys)
 }
 
 // listAll collects all keys that match.
@@ -115,15 +148,17 @@ func (c *conn) scan(call *call) resp.Value {
 	if refusal.Failed() {
 		return refusal
 	}
-	m := matches{db: c.db, pattern: o.Pattern, memory: allowance{budget: c.Answers}}
-	defer func() { m.memory.release(m.memory.used) }()
-	ctx, cancel := c.command()
-	defer cancel()
-	next, err := c.scanPage(ctx, o, call.rights, &m)
+	var next uint64
+	keys, err := c.collect(o.Pattern, func(m *matches) (err error) {
+		ctx, cancel := context.WithTimeout(c.inShare(), c.config.commandTimeout)
+		defer cancel()
+		next, err = c.scanPage(ctx, o, call.rights, m)
+		return err
+	})
 	if err != nil {
 		return answerOf(c.explain(ofRead(err)))
 	}
-	return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), resp.Bulks(m.keys))
+	return resp.Array(resp.Bulk(strconv.FormatUint(next, 10)), resp.Bulks(keys))
 }
 
 // scanPage collects the keys after a cursor, and returns the next cursor.
@@ -189,7 +224,7 @@ func (s *Server) keepType(ctx context.Context, name string, m *matches) error {
 
 // size is DBSIZE.
 func (c *conn) size(call *call) resp.Value {
-	n, err := c.countKeys(c.ctx, c.db, call.rights)
+	n, err := c.countKeys(c.inShare(), c.db, call.rights)
 	if err != nil {
 		return answerOf(c.explain(err))
 	}

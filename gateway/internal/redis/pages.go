@@ -57,6 +57,7 @@ func (h pageHost) Stage(pages []tree.Write, mark string) (uint64, error) {
 		ops = append(ops, client.Op{Kind: client.OpPut, Key: []byte(page.Key), Value: page.Value, Options: options})
 	}
 	h.staged = true
+	h.rest()
 	results, err := h.Client.Atomic(h.ctx, ops)
 	if err != nil {
 		return 0, ofRead(err)
@@ -66,10 +67,13 @@ func (h pageHost) Stage(pages []tree.Write, mark string) (uint64, error) {
 
 func (h pageHost) Read(pages []tree.Page) ([]string, error) {
 	values, err := h.read(pages)
-	if err == nil && h.lessons.onlyReads {
+	if err != nil {
+		return nil, err
+	}
+	if h.lessons.onlyReads {
 		h.notePages(pages, values)
 	}
-	return values, err
+	return values, h.compute(sizeOf(values) / bytesPerStep)
 }
 
 // inMemory returns a page that came with its head, or that is in the cache.
@@ -105,6 +109,7 @@ func (h pageHost) read(pages []tree.Page) ([]string, error) {
 	}
 	h.pagesRead += len(missing)
 	h.metrics.pageReads.Add(float64(len(missing)))
+	h.rest()
 	results, err := h.Client.ReadPages(h.ctx, getsOf(missing))
 	if err != nil {
 		const longScan = 4096
@@ -140,6 +145,7 @@ func (at *attempt) ofTrees(err error, uses []use) error {
 	if !errors.Is(err, tree.ErrChanged) {
 		return err
 	}
+	at.rest()
 	for key := range at.treesOf(uses) {
 		now, err := at.Client.Head(at.ctx, resp.Bytes(key))
 		if err != nil && kverr.CodeOf(err) != kverr.NotFound {

@@ -177,9 +177,7 @@ func (c *conn) finish(t *task, took time.Duration) {
 	t.countReceivers()
 	c.runAfterExec(t)
 	c.observeTask(t)
-	held := t.held
-	t.held = 0
-	c.answer(t.answer, took)
-	c.Answers.Release(int64(held))
+	c.encode(t.answer, took)
 	t.answer = answered // the values must not stay in memory while the other tasks run
+	c.passOn(func() { c.releaseAnswer(t) })
 }

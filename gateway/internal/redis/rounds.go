@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -100,14 +99,14 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 			err = errPanic
 		}
 	}()
-	ctx, cancel := context.WithDeadline(s.ctx, deadline)
-	defer cancel()
-	if done, err := s.direct(ctx, tasks); done {
+	limit := s.newTimeLimit(tasks, deadline)
+	defer limit.end()
+	if done, err := s.direct(limit.ctx, tasks); done {
 		return err
 	}
 	lessons := lessons{mostServed: maxServed}
 	for conflicts := 0; ; {
-		err := s.runAttempt(ctx, tasks, &lessons)
+		err := s.runAttempt(limit, tasks, &lessons)
 		if errors.Is(err, errServeFewer) || errors.Is(err, errNeedsMemory) {
 			continue
 		}
@@ -119,7 +118,7 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 		}
 		s.metrics.repeats.Inc()
 		conflicts++
-		if !persist && conflicts == triesOfManyKeys || ctx.Err() != nil {
+		if !persist && conflicts == triesOfManyKeys || limit.ctx.Err() != nil {
 			return err
 		}
 		if conflicts == 1 { // the next try waits for a reservation
@@ -127,7 +126,7 @@ func (s *Server) settle(tasks []*task, deadline time.Time, persist bool) (err er
 		}
 		select {
 		case <-time.After(time.Duration(rand.Int64N(int64(min(conflicts, 20)) * int64(time.Millisecond) / 2))):
-		case <-ctx.Done():
+		case <-limit.ctx.Done():
 			return err
 		}
 	}

@@ -107,7 +107,7 @@ func (t *turns) fits(r *round, j *job) bool {
 	return keys <= maxRoundKeys
 }
 
-// prolong says that the round that has these keys runs a bulk task.
+// prolong says that the round that has these keys runs a bulk task, or computes for long.
 func (t *turns) prolong(keys []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -88,16 +88,17 @@ func (srv *Server) atomicBodyLimit() (limit int64, tooLarge error) {
 	return maxAtomicBody, errLargeBody
 }
 
-// transact runs a transaction. A read first waits until the gateway has room for its values.
+// transact runs a transaction. A read counts its values as they arrive.
 func (srv *Server) transact(ctx context.Context, ops []client.Op, options []client.Option) ([]client.OpResult, error) {
-	if ops[0].Kind == client.OpGet {
-		done, err := srv.core.AwaitRead(ctx, len(ops))
-		if err != nil {
-			return nil, err
-		}
-		defer done()
+	if ops[0].Kind != client.OpGet {
+		return srv.keys.Atomic(ctx, ops, options...)
 	}
-	return srv.keys.Atomic(ctx, ops, options...)
+	var results []client.OpResult
+	err := srv.core.Reads.Run(ctx, srv.core.Limits.MostRead(len(ops)), func(ctx context.Context) (err error) {
+		results, err = srv.keys.Atomic(ctx, ops, options...)
+		return err
+	})
+	return results, err
 }
 
 // parseTransaction returns the operations of a transaction, the number of each one's line, and the places of the deletes of listed

@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"container/list"
 	"context"
 	"errors"
 	"io"
@@ -52,12 +53,13 @@ type batch struct {
 	idempotency string
 	answerForm
 
+	memory batchMemory
 	client presence
 	body   *patientBody
 	ended  error // why reading stopped before the end of the body; set before the last answer is due
 
 	text  []byte // answers that are not yet sent
-	held  int64  // bytes of text that are counted in Core.Answers
+	held  int    // bytes of text that are counted in Core.Answers
 	total api.BatchTotal
 }
 
@@ -73,7 +75,10 @@ type batchAnswer struct {
 	failed bool
 	code   kringv1.ErrorCode // of a failed line
 	outage bool              // see isOutage
-	held   int64             // counted in Core.Answers
+	// value is the answer to a get whose value is counted. It is encoded last, because JSON can be six times as long.
+	value func() []byte
+	held  int // in batchMemory.answers
+	line  lineMemory
 }
 
 // postBatch serves POST of /v1/batch.
@@ -111,11 +116,17 @@ func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
 	}
 	b.window = min(batchBytes, max(srv.core.Limits.MaxBodyBytes/4, 1))
 	b.turns = admission.Caller{Client: x.Caller.Client, Patient: true}
-	held, err := x.Await(srv.core.Bodies, b.turns, int(b.window))
+	b.memory = batchMemory{
+		lines: core.Holding{Budget: srv.core.Bodies, Caller: b.turns}, overdraft: srv.overdraft,
+		answers: core.Holding{Budget: srv.core.Answers, Caller: b.turns},
+	}
+	defer b.memory.close()
+	// A batch that finds no memory for its first line can still be refused as a whole.
+	first, err := x.Await(srv.core.Bodies, b.turns, lineBytes)
 	if err != nil {
 		return err
 	}
-	defer held.Leave()
+	first.Skip()
 	x.InLines = true
 	return b.serve(r)
 }
@@ -127,9 +138,18 @@ func (b *batch) serve(r *http.Request) error {
 	}
 	b.exchange.TakeBody()
 	b.exchange.Streams = true
-	source := &patientBody{body: r.Body, control: b.control}
+	ctx := admission.WithCaller(context.WithoutCancel(r.Context()), b.turns)
+	reading, endReading := context.WithCancelCause(ctx)
+	defer endReading(nil)
+	source := &patientBody{body: r.Body, control: b.control, cancel: endReading}
 	b.body, b.client = source, newPresence(r)
 	b.lines = newLineReader(source, longestLine(b.server.core.Limits.MaxValueBytes))
+	b.lines.grow = func(size int) error {
+		if err := b.memory.growLine(reading, size); err != nil {
+			return cmp.Or(context.Cause(reading), err)
+		}
+		return nil
+	}
 	header := b.exchange.Header()
 	header["Content-Type"] = []string{ndjson}
 	header["Cache-Control"] = []string{"no-store"}
@@ -151,15 +171,14 @@ func (b *batch) serve(r *http.Request) error {
 	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway,
 	// until checkClient finds that the client has left.
 	limit := inorder.Limit{Tasks: batchLines, Bytes: b.window, Patience: batchSilence / 2}
-	err := inorder.Run(context.WithoutCancel(r.Context()), limit, b.tasks,
+	err := inorder.Run(ctx, limit, b.tasks,
 		func(a batchAnswer) error { return b.unblock(source, b.deliver(a)) },
 		func() error {
-			if err := b.checkClient(); err != nil || !source.silent(batchSilence) {
+			if err := b.checkClient(); err != nil || !source.silent(batchSilence) && !b.answersShort() {
 				return b.unblock(source, err)
 			}
 			return b.unblock(source, b.flush())
 		})
-	defer func() { b.server.core.Answers.Release(b.held) }()
 	if err == nil {
 		err = b.finish()
 	}
@@ -170,6 +189,12 @@ func (b *batch) serve(r *http.Request) error {
 		panic(http.ErrAbortHandler)
 	}
 	return nil
+}
+
+// answersShort reports whether the gateway needs the memory of the answers that wait for the body's end.
+func (b *batch) answersShort() bool {
+	answers := b.server.core.Answers
+	return answers.Used() >= answers.Limit()/2 || answers.Stats().Waiting > 0
 }
 
 // unblock ends the reading of the body after an error.
@@ -190,9 +215,10 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 			}
 			return
 		}
-		number := b.lines.number
+		number, memory := b.lines.number, b.memory.endLine()
 		op, err := parseLine(text, b.exchange.Request, b.server.core.Limits.MaxValueBytes)
 		if err == nil && op == nil {
+			b.memory.release(memory)
 			continue
 		}
 		if err == nil && op.kind == client.OpCheck {
@@ -202,11 +228,21 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 			err = errPrefixOptions
 		}
 		task := inorder.Task[batchAnswer]{Bytes: int64(len(text))}
-		if err != nil {
-			task.Run = func(context.Context) batchAnswer { return failedLine(number, kverr.As(err), false) }
-		} else {
+		if err == nil {
 			task.Key, task.Alone = string(op.key), op.kind == client.OpDeletePrefix
-			task.Run = func(ctx context.Context) batchAnswer { return b.runInTurn(ctx, number, op) }
+		}
+		var get *list.Element
+		if err == nil && op.kind == client.OpGet {
+			get = b.memory.beginGet()
+		}
+		task.Run = func(ctx context.Context) (answer batchAnswer) {
+			if err != nil {
+				answer = failedLine(number, kverr.As(err), false)
+			} else {
+				answer = b.runLine(ctx, number, op, get)
+			}
+			answer.line = memory
+			return answer
 		}
 		if !yield(task) {
 			return
@@ -214,9 +250,29 @@ func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
 	}
 }
 
-// runInTurn waits for the turn of a line, and runs it.
-func (b *batch) runInTurn(ctx context.Context, number uint64, op *lineOp) (answer batchAnswer) {
+// runLine runs a line, and holds the memory of its value. get is nil unless the line is a get.
+func (b *batch) runLine(ctx context.Context, number uint64, op *lineOp, get *list.Element) (answer batchAnswer) {
 	defer b.observe(op, &answer, time.Now())
+	if get != nil {
+		defer b.memory.endGet(get)
+	}
+	answer = b.runInTurn(ctx, number, op)
+	size := answer.held
+	if size == 0 {
+		return answer
+	}
+	if err := b.memory.holdValue(ctx, get, size, func() { answer.value = nil }); err != nil {
+		return failedLine(number, kverr.As(err), true)
+	}
+	if answer.value == nil {
+		answer = b.runInTurn(ctx, number, op)
+		b.memory.answers.Add(answer.held - size)
+	}
+	return answer
+}
+
+// runInTurn waits for the turn of a line, and runs it.
+func (b *batch) runInTurn(ctx context.Context, number uint64, op *lineOp) batchAnswer {
 	r := admission.Request{Caller: b.turns, Cost: admission.Cost(1, len(op.value))}
 	ticket, err := b.server.core.Admission.Enter(ctx, op.kind != client.OpGet, r)
 	if err != nil {
@@ -240,28 +296,19 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 	if b.idempotency != "" && op.kind != client.OpGet {
 		op.options = append(op.options, client.Once(b.idempotency+"/"+strconv.FormatUint(number, 10)))
 	}
-	if err := mayRunNext(b.caller, op); err != nil {
-		return failedLine(number, kverr.As(err), false)
+	if !op.allowed { // a second read does not count against the token's rate
+		if err := mayRunNext(b.caller, op); err != nil {
+			return failedLine(number, kverr.As(err), false)
+		}
 	}
 	op.allowed = true
 	kv := b.server.core.Client
 	answer := api.BatchAnswer{Line: number}
 	var result client.Result
-	var held int64
 	var err error
 	switch op.kind {
 	case client.OpGet:
-		var v client.Value
-		if v, err = b.server.keys.Get(ctx, op.key); err == nil {
-			held, err = b.server.core.HoldAnswer(len(v.Value))
-		}
-		if err == nil {
-			key := viewKey(&client.Item{
-				Key: op.key, Version: v.Version, Size: uint64(len(v.Value)), Value: v.Value, Attributes: v.Attributes,
-			}, true)
-			answer.Key = &key
-		}
-		result = v.Result
+		return b.get(ctx, number, op.key)
 	case client.OpDelete:
 		result, err = kv.Delete(ctx, op.key, op.options...)
 		if op.mayBeGone && kverr.CodeOf(err) == kverr.PreconditionFailed && kverr.As(err).Version == 0 {
@@ -281,10 +328,25 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 		result, err = b.server.keys.Put(ctx, op.key, op.value, op.options...)
 	}
 	if err != nil {
-		return failedLine(number, kverr.As(err), op.kind == client.OpGet)
+		return failedLine(number, kverr.As(err), false)
 	}
 	answer.Version, answer.Replayed = result.Version, result.Replayed
-	return batchAnswer{text: encodeLine(&answer), held: held}
+	return batchAnswer{text: encodeLine(&answer)}
+}
+
+func (b *batch) get(ctx context.Context, number uint64, key []byte) batchAnswer {
+	v, err := b.server.keys.Get(ctx, key)
+	if err != nil {
+		return failedLine(number, kverr.As(err), true)
+	}
+	item := &client.Item{Key: key, Version: v.Version, Size: uint64(len(v.Value)), Value: v.Value, Attributes: v.Attributes}
+	encode := func() []byte {
+		return encodeLine(&api.BatchAnswer{Line: number, Version: item.Version, Key: new(viewKey(item, true))})
+	}
+	if held := core.Counted(len(v.Value)); held > 0 {
+		return batchAnswer{value: encode, held: held}
+	}
+	return batchAnswer{text: encode()}
 }
 
 // failedLine returns the answer to a line that failed.
@@ -322,16 +384,19 @@ func (b *batch) deliver(a batchAnswer) error {
 	if a.failed {
 		b.total.Failed++
 	}
+	if a.value != nil && !b.quiet {
+		a.text = a.value()
+	}
 	if a.failed || !b.quiet {
 		b.text = append(b.text, a.text...)
 	}
-	b.server.core.Answers.Force(int64(len(b.text)) - b.held)
-	b.server.core.Answers.Release(a.held)
-	b.held, b.client.outage = int64(len(b.text)), b.client.outage || a.outage
+	b.memory.answers.Add(len(b.text) - b.held - a.held)
+	b.memory.release(a.line)
+	b.held, b.client.outage = len(b.text), b.client.outage || a.outage
 	if err := b.checkClient(); err != nil {
 		return err
 	}
-	if len(b.text) < streamWrites || !b.body.ended.Load() && b.held < batchAnswers && b.server.core.Answers.Used() < b.server.core.Limits.MaxAnswerBytes/2 {
+	if len(b.text) < streamWrites || !b.body.ended.Load() && b.held < batchAnswers && !b.answersShort() {
 		return nil
 	}
 	return b.flush()
@@ -353,7 +418,7 @@ func (b *batch) write() error {
 	if err := b.exchange.WriteWithin(streamPatient, b.text); err != nil {
 		return err
 	}
-	b.server.core.Answers.Release(b.held)
+	b.memory.answers.Add(-b.held)
 	b.held = 0
 	b.text = b.text[:0]
 	if cap(b.text) > 8*streamWrites {
@@ -388,10 +453,11 @@ func (b *batch) finish() error {
 type patientBody struct {
 	body    io.Reader
 	control *http.ResponseController
-	set     time.Time             // when the deadline was last set
-	stopped atomic.Pointer[error] // why nothing more may be read
-	waiting atomic.Int64          // since when Read waits for the client, in Unix nanoseconds; 0: it does not
-	ended   atomic.Bool           // all of the body has arrived
+	cancel  context.CancelCauseFunc // ends the reader's wait for memory
+	set     time.Time               // when the deadline was last set
+	stopped atomic.Pointer[error]   // why nothing more may be read
+	waiting atomic.Int64            // since when Read waits for the client, in Unix nanoseconds; 0: it does not
+	ended   atomic.Bool             // all of the body has arrived
 }
 
 // silent reports whether the client has sent nothing for that long, or has sent everything.
@@ -433,5 +499,6 @@ func (p *patientBody) Read(into []byte) (int, error) {
 // stop makes this and every later Read return err.
 func (p *patientBody) stop(err error) {
 	p.stopped.Store(&err)
+	p.cancel(err)
 	_ = p.control.SetReadDeadline(time.Unix(1, 0)) // without a connection, nothing blocks
 }

@@ -31,7 +31,8 @@ func longestLine(maxValue int64) int { return int(6*maxValue) + 64<<10 }
 type lineReader struct {
 	from    *bufio.Reader
 	longest int
-	number  uint64 // of the last line, counted from 1
+	number  uint64               // of the last line, counted from 1
+	grow    func(size int) error // precedes each growth of a line; nil: its memory is counted already
 }
 
 func newLineReader(r io.Reader, longest int) *lineReader {
@@ -61,6 +62,11 @@ func (l *lineReader) read() (line []byte, size int, err error) {
 	for {
 		part, err := l.from.ReadSlice('\n')
 		size += len(part)
+		if l.grow != nil && len(part) > 0 && size <= l.longest {
+			if err := l.grow(size); err != nil {
+				return nil, size, err
+			}
+		}
 		if size <= l.longest {
 			line = append(line, part...)
 		} else {

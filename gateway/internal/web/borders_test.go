@@ -133,15 +133,17 @@ func TestCompleteListings(t *testing.T) {
 	require.Equal(t, ndjson, head.Header.Get("Content-Type"))
 }
 
-// TestPagesWithValuesAreBounded checks that pages beyond the memory limit wait before they are read.
+// TestPagesWithValuesAreBounded checks that a page waits for the memory that it needs, and for no more.
 func TestPagesWithValuesAreBounded(t *testing.T) {
 	h := start(t, func(c *settings) { c.MaxAnswerBytes = 40 << 20 })
-	held := int64(h.server.pages.expect(maxPageKeys)) // 24 MiB
+	h.do(http.MethodPut, "/v1/kv/large", make([]byte, 100_000))
+	h.do(http.MethodPut, "/v1/kv/small", make([]byte, 5000))
+	const held = 40<<20 - 90_000
 	h.server.core.Answers.Force(held)
 	refused := h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000&timeout=10ms", nil)
 	require.Equal(t, 503, refused.StatusCode)
 	require.Equal(t, "busy", refused.problem(t).Code)
-	require.Equal(t, 200, h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10", nil).StatusCode)
+	require.Equal(t, 200, h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000&prefix=small", nil).StatusCode)
 	h.server.core.Answers.Release(held)
 	require.Equal(t, 200, h.do(http.MethodGet, api.KeysPath+"?values=true&limit=10000", nil).StatusCode)
 	await.Until(t, "nothing is held", func() bool { return h.server.core.Answers.Used() == 0 })

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"math"
 	"net/http"
 
@@ -41,12 +42,13 @@ func (srv *Server) getElements(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel, err := x.Enter(timeout, 1)
-	if err != nil {
-		return err
-	}
-	page, err := srv.keys.Elements(ctx, key, from, limit)
-	cancel() // a slow client must not hold its admission
+	var page any
+	err = x.Fetch(timeout, 1, false, func(ctx context.Context) (int, error) {
+		return 0, srv.core.Reads.Run(ctx, srv.core.Limits.MostRead(limit), func(ctx context.Context) (err error) {
+			page, err = srv.keys.Elements(ctx, key, from, limit)
+			return err
+		})
+	}, nil) // a page is too short to be counted
 	if err != nil {
 		return err
 	}

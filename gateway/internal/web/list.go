@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"net/http"
@@ -13,6 +14,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
@@ -25,11 +27,10 @@ const (
 	maxPageKeys   = 10_000
 	maxPageBytes  = 8 << 20 // of keys and values
 	listTimeout   = 10 * time.Second
-	listCost      = 16               // for admission: a page asks every node
+	pageCopies    = 3                // a page is in memory as the answers of the nodes, as keys and as JSON
 	streamWrites  = 32 << 10         // bytes that are sent at a time
 	streamPatient = 10 * time.Second // for the client to receive one write
 	listPatience  = 10 * time.Minute // the same for a listing, whose reader may store the keys or be a person
-	streamHolds   = 1 << 20          // bytes that a listing counts for in Config.MaxAnswerBytes
 	ndjson        = "application/x-ndjson"
 )
 
@@ -69,20 +70,18 @@ func (srv *Server) listKeys(x *exchange.Exchange, r *http.Request) error {
 			x.BeginStream(ndjson)
 			return nil
 		}
-		return srv.streamKeys(x, r, l)
+		return srv.streamKeys(x, l)
 	}
-	if timeout == 0 {
-		timeout = listTimeout
+	x.DefaultTimeout, timeout = listTimeout, cmp.Or(timeout, listTimeout)
+	if !counts {
+		return srv.sendPage(x, timeout, l)
 	}
-	ctx, cancel, err := x.EnterListing(timeout, listCost)
+	ctx, cancel, err := x.EnterListing(timeout, core.ListingCost)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	if counts {
-		return srv.sendCount(ctx, x, l)
-	}
-	return srv.sendPage(ctx, x, l)
+	return srv.sendCount(ctx, x, l)
 }
 
 func parseListing(q exchange.Query, stream bool) (*listing, error) {
@@ -160,33 +159,47 @@ func (l *listing) resume(text string) error {
 	return nil
 }
 
-func (srv *Server) sendPage(ctx context.Context, x *exchange.Exchange, l *listing) error {
-	if l.Values {
-		if err := x.AwaitAnswer(srv.pages.expect(l.page)); err != nil {
-			return err
-		}
-	}
-	page := newPageText()
-	defer page.release()
-	l.Limit = l.page + 1 // the one more says whether there is a next page
+// fillPage collects the keys of a page, and returns the cursor of the next one; empty: there is none.
+func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cursor string, err error) {
+	// JSON can be six times as long as the values. Such a page would wait until no other client holds any memory.
+	longest := max(int(srv.core.Answers.Limit())/2, maxPageBytes*3/2)
 	var last []byte
-	size, cursor := 0, ""
+	size, counted := 0, 0
 	for item, err := range srv.keys.Scan(ctx, l.Range) {
 		if err != nil {
-			return err
+			return "", err
 		}
-		if page.keys == l.page || size >= maxPageBytes {
-			cursor = l.cursor(last)
-			break
+		if page.keys == l.page || size >= maxPageBytes || len(page.text) >= longest {
+			return l.cursor(last), nil
 		}
 		if err := page.add(&item, l.Values); err != nil {
-			return err
+			return "", err
 		}
-		size += len(item.Key) + len(item.Value)
-		last = item.Key
+		if more := len(page.text) - counted; more >= streamWrites {
+			if !admission.Meter(ctx, more) {
+				return "", srv.core.Answers.Full
+			}
+			counted += more
+		}
+		size, last = size+len(item.Key)+len(item.Value), item.Key
 	}
+	return "", nil
+}
+
+func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *listing) error {
+	l.Limit = l.page + 1 // the one more says whether there is a next page
+	most := l.Limit * core.MaxKeyBytes
 	if l.Values {
-		srv.pages.learn(page.keys, size)
+		most += srv.core.Limits.MostRead(l.Limit)
+	}
+	page, cursor := newPageText(), ""
+	defer page.release()
+	err := x.FetchPage(timeout, pageCopies*min(most, maxPageBytes), func(ctx context.Context) (size int, err error) {
+		cursor, err = srv.fillPage(ctx, l, page)
+		return len(page.text), err
+	}, page.drop)
+	if err != nil {
+		return err
 	}
 	if cursor != "" {
 		next := x.Request.URL.Query()
@@ -220,14 +233,14 @@ type listStream struct {
 }
 
 // streamKeys sends all keys. A line that has error ends a stream that could not be completed.
-func (srv *Server) streamKeys(x *exchange.Exchange, r *http.Request, l *listing) error {
-	if err := x.AwaitAnswer(streamHolds); err != nil {
+func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
+	if err := x.AwaitAnswer(srv.memoryOfStream(x.Context(), l.Range)); err != nil {
 		return err
 	}
 	s := &listStream{exchange: x, listing: l}
 	s.text = make([]byte, 0, streamWrites+4<<10)
 	longest := int(2 * srv.core.Limits.MaxValueBytes)
-	for item, err := range srv.keys.Export(r.Context(), l.Range) {
+	for item, err := range srv.keys.Export(x.Context(), l.Range) {
 		if err != nil {
 			return s.fail(kverr.As(err))
 		}

@@ -1,33 +1,33 @@
 package web
 
-import "sync/atomic"
+import (
+	"cmp"
+	"context"
 
-// pageBytes estimates what a page of keys with values holds in memory, from the pages before.
-type pageBytes struct{ perKey atomic.Int64 }
-
-const (
-	firstPerKey = 1 << 10 // before the first page
-	// pageCopies is how many times the bytes of a page are in memory: as answers of the nodes, as keys and as JSON.
-	pageCopies = 3
+	"github.com/kringdb/kring/ring/client"
 )
 
-// learn records a page. The estimate follows larger pages at once, and smaller ones slowly.
-func (p *pageBytes) learn(keys, size int) {
-	if keys == 0 {
-		return
-	}
-	now, before := max(int64(size/keys), 1), p.perKey.Load()
-	if now < before {
-		now = before - (before-now)/8
-	}
-	p.perKey.Store(now)
-}
+const (
+	streamHolds = 1 << 20 // bytes that a long listing counts for in Config.MaxAnswerBytes
+	shortKeys   = 128     // a listing of so many keys is short, if they fit into one write
+)
 
-// expect returns the estimate for a page of that many keys.
-func (p *pageBytes) expect(keys int) int {
-	perKey := p.perKey.Load()
-	if perKey == 0 {
-		perKey = firstPerKey
+// memoryOfStream returns the bytes that a stream of these keys, or their deletion, must wait for. While memory is
+// plentiful, it does not spend a listing to find out that a short one needs none.
+func (srv *Server) memoryOfStream(ctx context.Context, keys client.Range) int {
+	if answers := srv.core.Answers; answers.Used()+streamHolds <= answers.Limit()/2 {
+		return streamHolds
 	}
-	return pageCopies * int(min(int64(keys)*perKey, maxPageBytes))
+	values, count, size := keys.Values, 0, 0
+	keys.Values, keys.Limit = false, min(cmp.Or(keys.Limit, shortKeys+1), shortKeys+1)
+	for item, err := range srv.keys.Scan(ctx, keys) {
+		count, size = count+1, size+len(item.Key)
+		if values {
+			size += int(item.Size)
+		}
+		if err != nil || count > shortKeys || size > streamWrites { // the stream itself reports an error
+			return streamHolds
+		}
+	}
+	return 0
 }

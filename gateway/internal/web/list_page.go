@@ -20,14 +20,19 @@ type pageText struct {
 // keptPageBytes is the largest buffer that is kept for the next page.
 const keptPageBytes = 1 << 20
 
+const pageStart = "{\n  \"keys\": ["
+
 var pageTexts = sync.Pool{New: func() any { return new(pageText) }}
 
 // newPageText returns an empty page. The caller must release it.
 func newPageText() *pageText {
 	p := pageTexts.Get().(*pageText)
-	p.text, p.keys = append(p.text[:0], "{\n  \"keys\": ["...), 0
+	p.text, p.keys = append(p.text[:0], pageStart...), 0
 	return p
 }
+
+// drop empties the page, and frees its memory.
+func (p *pageText) drop() { p.text, p.keys = []byte(pageStart), 0 }
 
 func (p *pageText) release() {
 	if cap(p.text) <= keptPageBytes {

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -14,6 +15,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/admin"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/internal/admission"
 )
 
 // Config has the settings of HTTP. gateway.Config explains them.
@@ -57,13 +59,18 @@ type Server struct {
 	origins     *originCheck
 	proxies     proxies
 	admin       *admin.Admin
-	pages       pageBytes
+	overdraft   *admission.Budget // see batchMemory.growLine
 	watchers    watchers
 }
 
 // New builds the door. It starts nothing.
 func New(c *core.Core, config Config) (*Server, error) {
 	srv := &Server{core: c, keys: collections.New(c), config: config, mux: chi.NewRouter()}
+	srv.overdraft = admission.NewTurns(1)
+	srv.watchers.open = core.NewBudget(admission.NewPlaces(int64(cmp.Or(config.MaxWatchers, defaultMaxWatchers))),
+		"watchers: use another gateway, or give it more memory and open files")
+	srv.watchers.polls = core.NewBudget(admission.NewPlaces(int64(min(c.Limits.MaxInFlight, c.Limits.MaxConnections)/2)),
+		"requests with wait=: use /v1/watch")
 	srv.watchers.places = newSendPlaces(config.MaxWatchBytes)
 	srv.hosts = newHostCheck(config.AllowedHosts, config.AdvertiseAddress, config.Address)
 	var err error

@@ -71,7 +71,8 @@ func (b *batch) observe(op *lineOp, answer *batchAnswer, began time.Time) {
 	if op.allowed {
 		b.server.core.Observe(time.Since(began), answer.outage)
 	}
-	b.server.core.Traffic.Observe(op.kind != client.OpGet, len(op.key)+len(op.value)+len(answer.text), func() traffic.Request {
+	bytes := len(op.key) + len(op.value) + len(answer.text) + answer.held
+	b.server.core.Traffic.Observe(op.kind != client.OpGet, bytes, func() traffic.Request {
 		r := b.exchange.Request
 		out := b.server.sentBy(exchange.TokenOf(r), b.server.proxies.senderOf(r))
 		out.Uses, out.Outcome = []traffic.Use{useOf(op.kind, op.key)}, "ok"

@@ -29,11 +29,12 @@ func (srv *Server) awaitChange(x *exchange.Exchange, r *http.Request, key []byte
 	if err != nil {
 		return err
 	}
-	defer srv.watchers.waiting.Add(-1)
-	if srv.watchers.waiting.Add(1) > int64(min(srv.core.Limits.MaxInFlight, srv.core.Limits.MaxConnections)/2) {
-		return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of requests with wait=: use /v1/watch")
+	release, err := srv.watchers.polls.Take(x.Caller, 1)
+	if err != nil {
+		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), wait)
+	defer release()
+	ctx, cancel := context.WithTimeout(x.Context(), wait)
 	defer cancel()
 	go func() {
 		select {

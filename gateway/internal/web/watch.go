@@ -8,11 +8,11 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -27,7 +27,8 @@ type watchers struct {
 	encoder changeEncoder
 	large   largeChanges
 	places  *sendPlaces
-	waiting atomic.Int64 // requests with wait=
+	open    *core.Budget // watchers
+	polls   *core.Budget // requests with wait=
 
 	mu      sync.Mutex
 	all     map[*watcher]struct{}
@@ -43,6 +44,7 @@ type watcher struct {
 	lines   bool // NDJSON; otherwise server-sent events
 	partial bool // it is sending the present state
 	caller  *core.Caller
+	share   admission.Caller
 	stop    context.CancelFunc
 	out     *watchOutput // nil until the header is sent; set with watchers.mu held
 }
@@ -62,8 +64,10 @@ func (srv *Server) watchKeys(x *exchange.Exchange, r *http.Request) error {
 		return nil
 	}
 	var ctx context.Context
-	ctx, w.stop = context.WithCancel(context.Background()) // it outlives the request, and must not keep it in memory
-	if err := srv.watchers.add(w, cmp.Or(srv.config.MaxWatchers, defaultMaxWatchers)); err != nil {
+	// The watcher outlives the request, and must not keep it in memory.
+	w.share = admission.Caller{Client: strings.Clone(x.Caller.Client), Patient: true}
+	ctx, w.stop = context.WithCancel(admission.WithCaller(context.Background(), w.share))
+	if err := srv.watchers.add(w); err != nil {
 		w.stop()
 		x.CloseAfter() // refused watchers must not use up the connections of other clients
 		return err
@@ -202,11 +206,11 @@ func (w *watcher) send(first bool, batch []*client.Change, failure error) error 
 	}
 	counted := w.partial
 	if counted {
-		held, err := w.server.holdState(batch)
+		release, err := w.holdState(batch)
 		if err != nil {
 			return w.refuse(err)
 		}
-		defer w.server.core.Answers.Release(held)
+		defer release()
 	}
 	for _, change := range batch {
 		if change.Position != "" {
@@ -236,14 +240,14 @@ func (w *watcher) refuse(why error) error {
 	return errors.Join(why, w.write(appendWatchError(nil, kverr.As(why), w.lines)))
 }
 
-func (ws *watchers) add(w *watcher, most int) error {
+func (ws *watchers) add(w *watcher) error {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	switch {
 	case ws.ended:
 		return kverr.Retry(kverr.Unavailable, time.Second, "this gateway is stopping")
-	case len(ws.all) >= most:
-		return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of watchers: use another gateway, or give it more memory and open files")
+	case !ws.open.TryCharge(w.share, 1):
+		return ws.open.Full
 	case ws.all == nil:
 		ws.all = make(map[*watcher]struct{})
 	}
@@ -257,6 +261,7 @@ func (ws *watchers) remove(w *watcher) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
 	delete(ws.all, w)
+	ws.open.Charge(w.share, -1)
 	ws.running.Done()
 }
 

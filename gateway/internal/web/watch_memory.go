@@ -3,23 +3,24 @@ package web
 import (
 	"sync"
 
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // A watcher holds its batch until its client has read it. Thousands of watchers may do that at once. So large values and
-// the present state count against Config.MaxAnswerBytes. Above that limit, a watch ends with "busy", and its client resumes.
+// the present state count against Config.MaxAnswerBytes. Above its share, a watch ends with "busy", and its client resumes.
 
 // changeBytes is the memory of a change without its contents.
 const changeBytes = 192
 
-// holdState counts a batch of the present state, and returns how many bytes it has counted. Watchers do not share such
-// batches.
-func (srv *Server) holdState(batch []*client.Change) (int64, error) {
+// holdState counts a batch of the present state. Watchers do not share such batches.
+func (w *watcher) holdState(batch []*client.Change) (release func(), err error) {
 	size := 0
 	for _, c := range batch {
 		size += changeBytes + len(c.Key) + len(c.Value)
 	}
-	return srv.core.HoldAnswer(size)
+	return w.server.core.Answers.Take(w.share, core.Counted(size))
 }
 
 // largeChanges has the changes with large values that watchers are sending. Each is encoded and counted once.
@@ -35,22 +36,22 @@ type largeChange struct {
 
 type largeText struct {
 	get     func() []byte
-	held    int64 // counted in Core.Answers
+	release func() // of Core.Answers, where it counts for its first sender
 	senders int
 }
 
 // holdLarge returns the text of a change. Unless it returns an error, the caller must call releaseLarge.
-func (srv *Server) holdLarge(c largeChange) (*largeText, error) {
+func (srv *Server) holdLarge(c largeChange, sender admission.Caller) (*largeText, error) {
 	all := &srv.watchers.large
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	text := all.sending[c]
 	if text == nil {
-		held, err := srv.core.HoldAnswer(len(c.change.Value))
+		release, err := srv.core.Answers.Take(sender, len(c.change.Value))
 		if err != nil {
 			return nil, err
 		}
-		text = &largeText{held: held, get: sync.OnceValue(func() []byte { return appendChange(nil, c.change, c.lines) })}
+		text = &largeText{release: release, get: sync.OnceValue(func() []byte { return appendChange(nil, c.change, c.lines) })}
 		if all.sending == nil {
 			all.sending = make(map[largeChange]*largeText)
 		}
@@ -68,14 +69,14 @@ func (srv *Server) releaseLarge(c largeChange) {
 	text.senders--
 	if text.senders == 0 {
 		delete(all.sending, c)
-		srv.core.Answers.Release(text.held)
+		text.release()
 	}
 }
 
 // sendLarge writes a change with a large value.
 func (w *watcher) sendLarge(change *client.Change) error {
 	c := largeChange{change, w.lines}
-	text, err := w.server.holdLarge(c)
+	text, err := w.server.holdLarge(c, w.share)
 	if err != nil {
 		return w.refuse(err)
 	}

@@ -2,17 +2,18 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/socket"
 )
 
@@ -37,34 +38,20 @@ var errSlowWatcher = errors.New("the watcher does not read")
 
 // sendPlaces bounds the watchers that wait for their clients.
 type sendPlaces struct {
-	taken      chan struct{}
-	wanted     atomic.Int64 // by watchers that wait for a place
+	*admission.Budget
 	queueBytes int64
 	patience   time.Duration // with a holder while memory is short
 }
 
 func newSendPlaces(bytes int64) *sendPlaces {
 	half := cmp.Or(bytes, defaultMaxWatchBytes) / 2
-	return &sendPlaces{taken: make(chan struct{}, max(half/placeBytes, 1)), queueBytes: half, patience: tightPatience}
+	return &sendPlaces{Budget: admission.NewPlaces(max(half/placeBytes, 1)), queueBytes: half, patience: tightPatience}
 }
-
-// take waits for a place. That ends, because every holder leaves within tightPatience while a place is wanted.
-func (p *sendPlaces) take() {
-	select {
-	case p.taken <- struct{}{}:
-	default:
-		p.wanted.Add(1)
-		p.taken <- struct{}{}
-		p.wanted.Add(-1)
-	}
-}
-
-func (p *sendPlaces) release() { <-p.taken }
 
 // watchMemoryShort reports whether watchers that wait for their clients hold memory that others need.
 func (srv *Server) watchMemoryShort() bool {
 	places := srv.watchers.places
-	if places.wanted.Load() > 0 || srv.core.Answers.Used() > srv.core.Limits.MaxAnswerBytes/2 {
+	if places.Stats().Waiting > 0 || srv.core.Answers.Used() > srv.core.Limits.MaxAnswerBytes/2 {
 		return true
 	}
 	return int64(srv.core.Client.WatchStats().QueuedBytes) > places.queueBytes
@@ -130,9 +117,13 @@ func (w *watcher) writePiece(piece []byte) error {
 	if out.unsent < watchUnsentBytes {
 		return out.write(piece)
 	}
-	places := w.server.watchers.places
-	places.take()
-	defer places.release()
+	// Every holder leaves within tightPatience while a place is wanted.
+	request := admission.Request{Caller: w.share, Cost: 1, Deadline: time.Now().Add(watchPatience)}
+	place, err := w.server.watchers.places.Enter(context.Background(), request)
+	if err != nil {
+		return err
+	}
+	defer place.Leave()
 	defer w.abortWhenShort()()
 	if err := out.write(piece); err != nil {
 		return err

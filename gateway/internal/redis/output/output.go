@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 )
 
 // Queue writes to a client without blocking its connection. Many clients send a whole pipeline before they read the
@@ -33,6 +34,7 @@ type Queue struct {
 type Chunk struct {
 	data  []byte
 	users atomic.Int32
+	owner admission.Caller // in whose share it counts; zero: it is a message
 }
 
 // NewChunk returns a Chunk that owns data.
@@ -59,7 +61,10 @@ func New(socket net.Conn, budget *core.Budget, patience time.Duration, sent *ato
 }
 
 // Send writes what the socket takes at once, and queues the rest. It reports whether it keeps data.
-func (q *Queue) Send(data []byte) (kept bool) {
+func (q *Queue) Send(data []byte) (kept bool) { return q.SendFor(admission.Caller{}, data) }
+
+// SendFor is Send for answers, which count in the share of their client.
+func (q *Queue) SendFor(owner admission.Caller, data []byte) (kept bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.raw != nil && !q.writing && !q.failed {
@@ -76,7 +81,7 @@ func (q *Queue) Send(data []byte) (kept bool) {
 		}
 		data = data[written:]
 	}
-	q.enqueue(&Chunk{data: data})
+	q.enqueue(&Chunk{data: data, owner: owner})
 	return true
 }
 
@@ -100,11 +105,19 @@ func (q *Queue) enqueue(c *Chunk) {
 	if c.users.Add(1) == 1 {
 		counted += cap(c.data)
 	}
-	q.budget.Force(int64(counted))
+	q.count(c, counted)
 	q.chunks, q.bytes = append(q.chunks, c), q.bytes+len(c.data)
 	if !q.writing {
 		q.writing = true
 		go q.drain()
+	}
+}
+
+func (q *Queue) count(c *Chunk, bytes int) {
+	if c.owner.Client == "" {
+		q.budget.Add(int64(bytes)) // takes no lock, which thousands of subscribers would share
+	} else {
+		q.budget.Charge(c.owner, bytes)
 	}
 }
 
@@ -134,7 +147,7 @@ func (q *Queue) drain() {
 			if c.users.Add(-1) == 0 {
 				counted += cap(c.data)
 			}
-			q.budget.Release(int64(counted))
+			q.count(c, -counted)
 			q.bytes -= len(c.data)
 		}
 		clear(q.chunks[:n])

@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/output"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -75,7 +76,7 @@ func New(ctx context.Context, config Config) *Broker {
 		config: config, ctx: ctx, subscribers: audience{}, channels: map[string]audience{}, patterns: map[string]audience{},
 		expected: map[string]*parcel{}, watches: map[scope]*keyWatch{}, warnings: rate.Sometimes{Interval: time.Minute},
 	}
-	b.publisher.broker = b
+	b.publisher.broker, b.publisher.room = b, admission.NewBudget(maxUnpublishedBytes)
 	b.counts = counts{broker: b, changed: make(chan struct{}, 1), stop: make(chan struct{})}
 	return b
 }

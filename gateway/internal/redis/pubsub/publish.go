@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -98,10 +99,10 @@ func (b *Broker) send(p *parcel, write func(client.Op) error) error {
 // publisher writes one parcel at a time. The messages that arrive meanwhile form the next one.
 type publisher struct {
 	broker *Broker
+	room   *admission.Budget // the bytes of queue
 
 	mu      sync.Mutex
 	queue   []*shipment
-	bytes   int
 	running bool
 }
 
@@ -114,23 +115,21 @@ type shipment struct {
 }
 
 // Publish stores messages in one write, which other callers may share. bytes is at least their stored size. Publish returns the receipt of
-// the first message. If too many messages wait, it fails with kverr.Busy.
-func (b *Broker) Publish(messages []Message, bytes int) (Receipt, error) {
+// the first message. It fails with kverr.Busy if the caller of ctx gets no room in time.
+func (b *Broker) Publish(ctx context.Context, messages []Message, bytes int) (Receipt, error) {
 	p := &b.publisher
-	p.mu.Lock()
-	if p.bytes > maxUnpublishedBytes {
-		p.mu.Unlock()
+	room, err := p.room.Enter(ctx, admission.Request{Caller: admission.CallerOf(ctx), Cost: bytes})
+	if err != nil {
 		return Receipt{}, kverr.New(kverr.Busy, "too many messages wait to be published: try again")
 	}
+	defer room.Leave()
+	p.mu.Lock()
 	if n := len(p.queue); n == 0 || p.queue[n-1].bytes+bytes > b.config.MaxValueBytes {
 		deadline := time.Now().Add(b.config.Timeout)
 		p.queue = append(p.queue, &shipment{parcel: newParcel(), deadline: deadline, written: make(chan struct{})})
-		p.bytes += ParcelBytes
 	}
 	last := p.queue[len(p.queue)-1]
-	before := last.bytes
 	first := last.add(messages)
-	p.bytes += last.bytes - before
 	if !p.running {
 		p.running = true
 		go p.run() // the connections wait for its parcels, so it ends with them
@@ -150,7 +149,6 @@ func (p *publisher) run() {
 		p.mu.Unlock()
 		p.write(next)
 		p.mu.Lock()
-		p.bytes -= next.bytes
 	}
 	p.running = false
 }

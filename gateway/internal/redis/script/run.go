@@ -3,7 +3,6 @@ package script
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/gateway/internal/redis/script/lua"
@@ -47,7 +46,7 @@ func pcall(c *lua.Call) []lua.Value {
 type run struct {
 	*lua.State
 	host     Host
-	deadline time.Time
+	steps    int // that the host has counted
 	protocol int // of the answers that redis.call converts
 	bytes    int
 	taken    int // of the host's memory
@@ -59,13 +58,12 @@ func runOf(c *lua.Call) *run { return c.Host.(*run) }
 type budget run
 
 func (b *budget) CheckSteps(steps int) error {
-	switch {
-	case steps > MaxSteps:
+	if steps > MaxSteps {
 		return LimitError(fmt.Sprintf("the script took more than %d steps: split its work", MaxSteps))
-	case time.Now().After(b.deadline):
-		return ErrOutOfTime
 	}
-	return nil
+	more := steps - b.steps
+	b.steps = steps
+	return b.host.Compute(more)
 }
 
 // Charge needs no reservation from the host for the first bytes of a script.
@@ -84,8 +82,8 @@ func (b *budget) Charge(bytes int) error {
 
 // Run runs the script. If the script ends, also with an error of its own, Run returns its answer. If the script was
 // stopped, Run returns a LimitError or the error of the Host. The caller must then drop the script's writes.
-func (s *Script) Run(host Host, keys, args []string, deadline time.Time) (answer resp.Value, stopped error) {
-	r, own := &run{host: host, deadline: deadline, protocol: 2}, globals.Clone()
+func (s *Script) Run(host Host, keys, args []string) (answer resp.Value, stopped error) {
+	r, own := &run{host: host, protocol: 2}, globals.Clone()
 	r.State = lua.NewState(own, (*budget)(r))
 	r.Host = r
 	err := r.Run(func() {

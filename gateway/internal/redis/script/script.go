@@ -33,6 +33,8 @@ type Host interface {
 	Call(args []string) (resp.Value, error)
 	// Take reserves memory for the script. An error stops the script.
 	Take(bytes int) error
+	// Compute counts some steps of the script, and may pause it. An error, such as ErrOutOfTime, stops the script.
+	Compute(steps int) error
 }
 
 // Script is a compiled script. It is safe for concurrent use.

@@ -14,6 +14,7 @@ import (
 
 // host answers each command with its arguments. It refuses memory above its limit, and notes the largest heap.
 type host struct {
+	deadline     time.Time // zero: none
 	taken, limit int
 	heap         uint64
 	nextSample   int
@@ -22,6 +23,13 @@ type host struct {
 var errMemory = errors.New("no memory")
 
 func (h *host) Call(args []string) (resp.Value, error) { return resp.Bulks(args), nil }
+
+func (h *host) Compute(int) error {
+	if !h.deadline.IsZero() && time.Now().After(h.deadline) {
+		return ErrOutOfTime
+	}
+	return nil
+}
 
 func (h *host) Take(bytes int) error {
 	h.taken += bytes
@@ -45,7 +53,7 @@ func evaluate(t *testing.T, h *host, text string) (resp.Value, error) {
 	t.Helper()
 	s, err := Compile(text)
 	require.NoError(t, err)
-	return s.Run(h, nil, nil, time.Now().Add(time.Hour))
+	return s.Run(h, nil, nil)
 }
 
 // TestEveryAllocationIsCounted runs scripts that grow without end. When the host has given 6 MiB, the heap must have grown
@@ -84,7 +92,7 @@ func TestLimitsCannotBeCaught(t *testing.T) {
 	}
 	s, err := Compile("return 1")
 	require.NoError(t, err)
-	_, err = s.Run(&host{}, nil, nil, time.Now().Add(-time.Second))
+	_, err = s.Run(&host{deadline: time.Now().Add(-time.Second)}, nil, nil)
 	require.ErrorContains(t, err, "out of time")
 }
 
@@ -170,10 +178,10 @@ func FuzzScript(f *testing.F) {
 	require.NoError(f, err)
 	f.Fuzz(func(t *testing.T, text, pattern string) {
 		deadline := time.Now().Add(50 * time.Millisecond)
-		answer, _ := library.Run(&host{limit: 1 << 20}, nil, []string{text, pattern}, deadline)
+		answer, _ := library.Run(&host{limit: 1 << 20, deadline: deadline}, nil, []string{text, pattern})
 		require.Empty(t, answer.Items)
 		if s, err := Compile(text); err == nil {
-			answer, _ := s.Run(&host{limit: 1 << 20}, nil, nil, deadline)
+			answer, _ := s.Run(&host{limit: 1 << 20, deadline: deadline}, nil, nil)
 			require.LessOrEqual(t, len(answer.Append(nil, 3)), answer.Size())
 		}
 	})

@@ -5,7 +5,6 @@ package admin
 import (
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
@@ -13,6 +12,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -41,17 +41,22 @@ type Admin struct {
 	keys   collections.Store // the client, as users see its keys
 	config Config
 
-	backupCalls  atomic.Int64 // in progress
-	eventStreams atomic.Int64 // at most config.MaxEventStreams
-	feed         view.ClusterFeed
-	ring         ringCache
-	counting     sync.Mutex // held by an audit of copies: only one may run
+	backupCalls, usageCalls, eventStreams *core.Budget
+
+	feed     view.ClusterFeed
+	ring     ringCache
+	counting sync.Mutex // held by an audit of copies: only one may run
 }
 
 // New adds the routes. It starts nothing.
 func New(c *core.Core, config Config, routes exchange.Routes) *Admin {
 	const put, post, remove = http.MethodPut, http.MethodPost, http.MethodDelete
 	a := &Admin{core: c, keys: collections.New(c), config: config}
+	a.backupCalls = core.NewBudget(admission.NewBudget(maxBackupCalls), "calls for backups and restores")
+	a.usageCalls = core.NewBudget(admission.NewBudget(min(max(c.Limits.MaxAnswerBytes/usageHolds, 2), maxUsageCalls)),
+		"calls that measure keys")
+	a.eventStreams = core.NewBudget(admission.NewPlaces(int64(config.MaxEventStreams)),
+		"event streams: close some, or use another gateway")
 	a.feed = view.ClusterFeed{Client: c.Client, Coordinators: config.Control, Log: c.Log, Describe: a.describe}
 	audit := min(copiesTimeout, c.Limits.MaxTimeout)
 

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	maxBackupCalls = 32 // at a time; each holds a page or a batch of keys
+	maxBackupCalls = 37 // at a time, and so 32 of one client; each holds a page or a batch of keys
 	backupTimeout  = 30 * time.Second
 	// maxMessageFields bounds the items of a body, because a decoded item takes far more memory than an empty encoded one.
 	maxMessageFields = api.MaxRestoreKeys + 16
@@ -137,10 +137,11 @@ func backupRoute[T any, Request interface {
 }, Response message](a *Admin, may func(*access.Holder, Request) error, call backupCall[Request, Response]) exchange.Handler {
 	return func(x *exchange.Exchange, r *http.Request) error {
 		x.Streams = true // waits for the limit for transfers are no client latency
-		defer a.backupCalls.Add(-1)
-		if a.backupCalls.Add(1) > maxBackupCalls {
-			return kverr.Retry(kverr.Busy, time.Second, "this gateway has reached its limit of calls for backups and restores")
+		leave, err := a.backupCalls.Take(x.Caller, 1)
+		if err != nil {
+			return err
 		}
+		defer leave()
 		body, release, err := a.readMessage(x)
 		defer release()
 		if err != nil {

@@ -52,7 +52,7 @@ func TestWatchSendsThePartitionMapAndItsChanges(t *testing.T) {
 		"partitions":[[1,[1,2,3]],[1,[1,2],[3]],[3,[1,2,3]],[1,[1,2,3]]]}`, e.next("table"), "places have shifted")
 
 	e.close()
-	await.Until(t, "a reader that has gone is noticed", func() bool { return h.server.eventStreams.Load() == 0 })
+	await.Until(t, "a reader that has gone is noticed", func() bool { return h.server.eventStreams.Used() == 0 })
 	require.Zero(t, h.server.feed.Streams())
 }
 

@@ -49,11 +49,11 @@ func (a *Admin) streamEvents(
 		x.BeginEvents()
 		return nil
 	}
-	if a.eventStreams.Add(1) > int64(a.config.MaxEventStreams) {
-		a.eventStreams.Add(-1)
-		return laterEvents(x, r, kverr.Busy, "this gateway has reached its limit of event streams: close some, or use another gateway")
+	leave, full := a.eventStreams.Take(x.Caller, 1)
+	if full != nil {
+		return laterEvents(x, r, kverr.Busy, kverr.As(full).Message)
 	}
-	defer a.eventStreams.Add(-1)
+	defer leave()
 	ctx, cancel := context.WithCancel(a.forwarding(r))
 	s := &eventStream{admin: a, x: x, answers: make(chan *kringv1.WatchEventsResponse)}
 	ended := make(chan error, 1)

@@ -17,7 +17,8 @@ import (
 const (
 	usageParts, maxUsageParts = 20, 1000                // in an answer
 	usageTimeout              = 4500 * time.Millisecond // so that the answer arrives within 5 s
-	usageHolds                = 8 << 20                 // bytes that a request counts for in Config.MaxAnswerBytes
+	usageHolds                = 8 << 20                 // bytes that a request may hold
+	maxUsageCalls             = 4                       // at a time, which is all that a node takes
 )
 
 // getUsage shows which keys take the space. It takes no turn of the admission, because the nodes limit this work themselves,
@@ -50,12 +51,15 @@ func (a *Admin) getUsage(x *exchange.Exchange, r *http.Request) error {
 	if table := a.core.Client.Table(); table == nil || !table.Formed() {
 		return a.core.Client.NoTable()
 	}
-	if err := x.AwaitAnswer(usageHolds); err != nil {
+	place, err := x.Await(a.usageCalls, x.Caller, 1)
+	if err != nil {
 		return err
 	}
+	defer place.Leave()
 	ctx, cancel := context.WithTimeout(r.Context(), cmp.Or(timeout, usageTimeout))
 	defer cancel()
 	found, gaps, err := a.keys.Usage(ctx, prefix, within)
+	place.Leave() // a slow client must not hold it
 	if err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func (x *Exchange) declaredTimeout() time.Duration {
 	if timeout, err := ParseTimeout("", text, limits.MaxTimeout); err == nil {
 		return timeout
 	}
-	return limits.DefaultTimeout
+	return cmp.Or(x.DefaultTimeout, limits.DefaultTimeout)
 }
 
 // AwaitAnswer waits until the gateway has memory for an answer of this size, and holds it until x is finished.
@@ -66,10 +66,7 @@ func (x *Exchange) AwaitAnswer(size int) (err error) {
 
 // holdAnswer is AwaitAnswer for values that the gateway has read. It does not wait, and reports whether there was room.
 func (x *Exchange) holdAnswer(size int) bool {
-	if size <= core.SmallValue {
-		size = 0
-	}
-	return x.pool.core.Answers.Resize(&x.answer, x.Caller, size, false)
+	return x.pool.core.Answers.Grow(&x.answer, x.Caller, core.Counted(size))
 }
 
 // Enter waits for the turn of a request with this cost. It returns the context for the calls to the cluster, which ends
@@ -112,11 +109,29 @@ func (x *Exchange) Fetch(timeout time.Duration, cost int, values bool, call func
 	if answers := x.pool.core.Answers; values && answers.Stats().Waiting > 0 {
 		_, size = answers.Share(x.Caller)
 	}
+	return x.fetch(size, func() (context.Context, context.CancelFunc, error) { return x.Enter(timeout, cost) }, call, drop)
+}
+
+// FetchPage is Fetch for a page of a listing, which needs up to most bytes while call collects it.
+func (x *Exchange) FetchPage(timeout time.Duration, most int, call func(context.Context) (int, error), drop func()) error {
+	enter := func() (context.Context, context.CancelFunc, error) { return x.EnterListing(timeout, core.ListingCost) }
+	return x.fetch(0, enter, func(ctx context.Context) (size int, err error) {
+		err = x.pool.core.Reads.RunPage(ctx, most, func() { drop(); x.ticket.Skip() }, func(ctx context.Context) (err error) {
+			size, err = call(ctx)
+			return err
+		})
+		return size, err
+	}, drop)
+}
+
+func (x *Exchange) fetch(
+	size int, enter func() (context.Context, context.CancelFunc, error), call func(context.Context) (int, error), drop func(),
+) error {
 	for { // it repeats only while the values grow
 		if err := x.AwaitAnswer(size); err != nil {
 			return err
 		}
-		ctx, cancel, err := x.Enter(timeout, cost)
+		ctx, cancel, err := enter()
 		if err != nil {
 			return err
 		}
@@ -157,6 +172,11 @@ func (x *Exchange) Refuse(pause time.Duration) error {
 
 func nothing() {}
 
+// Context returns the context of the request, for calls that use the shares of its client.
+func (x *Exchange) Context() context.Context {
+	return admission.WithCaller(x.Request.Context(), x.Caller)
+}
+
 // limit returns the context for the request's calls to the cluster. The timeout starts now. If neither the request nor
 // the configuration sets one, the Go client applies its own. limit then returns the context of the request, which needs
 // no timer and no goroutine.
@@ -165,7 +185,7 @@ func (x *Exchange) limit(timeout time.Duration) (context.Context, context.Cancel
 		timeout = x.pool.core.Limits.DefaultTimeout
 	}
 	if timeout == 0 {
-		return x.Request.Context(), nothing
+		return x.Context(), nothing
 	}
-	return context.WithTimeout(x.Request.Context(), timeout)
+	return context.WithTimeout(x.Context(), timeout)
 }

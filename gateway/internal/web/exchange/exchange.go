@@ -27,6 +27,8 @@ type Exchange struct {
 	Caller  admission.Caller
 	Use     core.Use // for Rights
 
+	DefaultTimeout time.Duration // of this route; 0: that of the gateway
+
 	Started time.Time
 	Waits   time.Time     // start of the client latency: the request, with the body of a PUT, has arrived
 	Node    time.Duration // time until the cluster answered; 0: it was not asked

@@ -1,0 +1,50 @@
+package web
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/await"
+)
+
+func TestAnOpenBatchHoldsNoMemory(t *testing.T) {
+	h := start(t)
+	c := h.dial()
+	defer c.Close()
+	_, err := fmt.Fprintf(c, "POST /v1/batch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9999999\r\n\r\n%s\n", exampleLine)
+	require.NoError(t, err)
+	_, err = newReader(c).ReadString('}')
+	require.NoError(t, err)
+	require.Zero(t, h.server.core.Bodies.Used())
+}
+
+// TestBatchesDoNotDeadlock has batches whose lines and values need many times the gateway's memory.
+func TestBatchesDoNotDeadlock(t *testing.T) {
+	const batches, keys, size = 8, 4, 200_000
+	h := start(t, func(c *settings) { c.MaxBodyBytes, c.MaxAnswerBytes = 2*size, 2*size })
+	var all sync.WaitGroup
+	for b := range batches {
+		all.Go(func() {
+			var body bytes.Buffer
+			for _, op := range []string{`"value":"` + strings.Repeat("v", size) + `"`, `"op":"get"`, `"op":"delete"`} {
+				for k := range keys {
+					fmt.Fprintf(&body, `{"key":"%d/%d",%s}`+"\n", b, k, op)
+				}
+			}
+			answer := h.post(api.BatchPath+"?summary=true", body.String()).body
+			assert.Greater(t, len(answer), keys*size)
+			assert.Contains(t, string(answer[max(len(answer)-300, 0):]), `"failed":0`)
+		})
+	}
+	all.Wait()
+	await.Until(t, "nothing is held", func() bool {
+		return h.server.core.Bodies.Used()+h.server.core.Answers.Used()+h.server.overdraft.Used() == 0
+	})
+}
