@@ -15,6 +15,7 @@ type requestKind struct {
 	endless      bool // the answer has no end, so its beginning counts
 	replies      int  // of Redis's port; 0: it is a request of REST
 	connections  int  // of the heavy client; 0: heavyConnections
+	hosts        int  // of a heavy client that stalls; 0: two
 }
 
 // withoutKind has the classes of commands that use nothing but their connection, or the resources of another kind.
@@ -73,6 +74,9 @@ func restKinds() []requestKind {
 	watch.endless = true
 	poll := plain("long poll", "getValue", "GET /v1/kv/many/1?wait=2s", "GET /v1/kv/small/0?wait=1s", "If-None-Match: *")
 	poll.connections = 1100
+	const shortLine = `{"op":"get","key":"many/0"}` + "\n"
+	open := batch("open batch", "", shortLine+shortLine, shortLine)
+	open.hosts = 8
 	return []requestKind{
 		plain("read", "getValue", "GET /v1/kv/large/0", "GET /v1/kv/small/0"),
 		plain("head", "headValue", "HEAD /v1/kv/large/0", "HEAD /v1/kv/small/0"),
@@ -89,7 +93,7 @@ func restKinds() []requestKind {
 		batch("batch of reads", "", largeGets, smallGets),
 		batch("batch of writes", "", `{"key":"h","if_version":999999,"value":"`+large+"\"}\n", `{"key":"lb","value":"`+small+"\"}\n"),
 		batch("transaction", "?atomic=true", largeGets, smallGets),
-		watch, poll,
+		open, watch, poll,
 	}
 }
 

@@ -129,12 +129,15 @@ func (s *sharing) runLights(beside string) []time.Duration {
 	return took
 }
 
-// startHeavy starts a client that repeats a request on many connections. One that stalls has two hosts. It sends three
+// startHeavy starts a client that repeats a request on many connections. One that stalls has several hosts. It sends three
 // requests without their last byte, and reads nothing until end is called. end returns an error unless a request succeeds.
 func (s *sharing) startHeavy(k *requestKind, stalls bool) (end func() error) {
 	hosts, text := []*memnet.Host{s.network.Host(s.newAddress())}, []byte(k.heavy)
 	if stalls {
-		hosts, text = append(hosts, s.network.Host(s.newAddress())), bytes.Repeat(text, 3)[:3*len(text)-1]
+		for len(hosts) < cmp.Or(k.hosts, 2) {
+			hosts = append(hosts, s.network.Host(s.newAddress()))
+		}
+		text = bytes.Repeat(text, 3)[:3*len(text)-1]
 	}
 	ending, succeeded := make(chan struct{}), make(chan struct{})
 	succeed := sync.OnceFunc(func() { close(succeeded) })
