@@ -338,6 +338,8 @@ func (n *Node) read(disk diskReader, r *request, req *kringv1.Request) bool {
 		wire.FillError(resp, err)
 	case !found:
 		resp.Code = kverr.NotFound
+	case req.ReadLimit > 0 && len(v.Value) > int(req.ReadLimit): // the client asks again on its stream for large values
+		resp.Code, resp.ValueBytes = kverr.ValueTooLarge, uint64(size)
 	default:
 		resp.Version, resp.Value, resp.ValueBytes = v.Version, v.Value, uint64(size)
 		resp.Attributes = wire.FromAttributes(&v.Attributes)

@@ -266,7 +266,7 @@ type Request struct {
 	Reservation  uint64 `protobuf:"fixed64,19,opt,name=reservation,proto3" json:"reservation,omitempty"`
 	NoDefaultTtl bool   `protobuf:"varint,30,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put, increment: the default TTL of the key's prefix does not apply
 	// A transaction of gets within one partition fails with VALUE_TOO_LARGE if its values exceed this many bytes. 0: only the
-	// limit of 16 MiB applies. Nodes of earlier releases ignore it.
+	// limit of 16 MiB applies. A get fails in the same way, and returns Response.value_bytes. Nodes of earlier releases ignore it.
 	ReadLimit uint32 `protobuf:"varint,80,opt,name=read_limit,json=readLimit,proto3" json:"read_limit,omitempty"`
 	// The reservation of a transaction of gets lasts so much longer, at most 500 ms. Nodes of earlier releases ignore it.
 	ReserveExtraMillis uint32 `protobuf:"varint,81,opt,name=reserve_extra_millis,json=reserveExtraMillis,proto3" json:"reserve_extra_millis,omitempty"`
