@@ -24,6 +24,9 @@ func newMetrics(s *Server) *metrics {
 		func() float64 { return float64(s.broker.Stats().Subscribers) })
 	register.NewGaugeFunc(prometheus.GaugeOpts{Name: prefix + "blocked_clients", Help: "Redis connections that wait in a blocking command."},
 		func() float64 { return float64(s.waiters.Len()) })
+	register.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: prefix + "sweep_backlog", Help: "Deleted or trimmed collections whose pages the gateway's latest search has found.",
+	}, func() float64 { return float64(s.sweeper.Backlog()) })
 	return &metrics{
 		pageReads: register.NewCounter(counter("page_reads_total", "Pages of large collections that the gateway's cache did not have.")),
 		swept:     register.NewCounter(counter("swept_pages_total", "Pages of deleted or trimmed collections that the gateway has deleted.")),

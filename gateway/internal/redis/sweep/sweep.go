@@ -3,20 +3,18 @@
 package sweep
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"iter"
 	"log/slog"
-	"slices"
+	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/tree"
-	"github.com/kringdb/kring/internal/wallclock"
-	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -39,6 +37,8 @@ type Sweeper struct {
 	swept    func(pages float64)
 	suspects chan tree.Name
 	flushed  chan struct{} // says that many heads are gone
+	large    chan struct{} // has a token for each large tree whose pages are being deleted
+	backlog  atomic.Int64
 
 	mu    sync.Mutex
 	trees map[string]tree.Name // some keys whose trees this gateway has written
@@ -46,8 +46,16 @@ type Sweeper struct {
 
 const (
 	// Every is the usual time between two searches.
-	Every = 30 * time.Second
-	pause = 20 // times the duration of the last search
+	Every    = 30 * time.Second
+	hurry    = 10 // divides that time after a search that has found much garbage
+	mostRest = 20 // times the duration of the last search
+	// A search examines one more tree at a time for each deadOfWorker in its backlog. So its share of the cluster grows
+	// until it keeps up with the clients.
+	leastWorkers, mostWorkers, deadOfWorker = 2, 512, 32
+	// mostLarge bounds the large trees among those, because each has hundreds of deletes in progress.
+	mostLarge = 16
+	// shuffled is how many anchors a search holds, to examine them in a random order.
+	shuffled = 8192
 	// maxSuspects bounds suspects and trees.
 	maxSuspects = 1024
 )
@@ -56,6 +64,7 @@ const (
 func New(cluster Cluster, swept func(pages float64)) *Sweeper {
 	return &Sweeper{
 		cluster: cluster, swept: swept, suspects: make(chan tree.Name, maxSuspects), flushed: make(chan struct{}, 1), trees: map[string]tree.Name{},
+		large: make(chan struct{}, mostLarge),
 	}
 }
 
@@ -95,124 +104,141 @@ func (s *Sweeper) Replaced(key string, name tree.Name) {
 	}
 }
 
+// Backlog returns how many dead trees and subtrees the last search has found, or the present one if that is more.
+func (s *Sweeper) Backlog() int { return int(s.backlog.Load()) }
+
 // Run sweeps until ctx ends.
 func (s *Sweeper) Run(ctx context.Context, every time.Duration, log *slog.Logger) {
-	timer := time.NewTimer(every)
-	defer timer.Stop()
-	for {
-		var name tree.Name
-		select {
-		case name = <-s.suspects:
-		case <-s.flushed:
-		case <-timer.C:
-		case <-ctx.Done():
-			return
-		}
-		search, err := s.Sweep(ctx, name)
+	sweep := func(name tree.Name) Found {
+		found, err := s.Sweep(ctx, name)
 		if err != nil && ctx.Err() == nil {
 			log.Warn("cannot delete the pages of deleted Redis collections: the gateway tries again later", "error", err)
 		}
-		if name == "" {
-			timer.Reset(max(every, pause*search))
-		}
+		return found
 	}
-}
-
-// Sweep examines one tree, or all if the name is empty. It returns the time that it has spent on trees without garbage.
-func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (search time.Duration, failure error) {
-	if level, _ := s.cluster.Level(); level < ring.TreeLevel || s.cluster.Fence().Closed() {
-		return 0, nil
-	}
-	for item, err := range s.cluster.Scan(ctx, client.Range{Prefix: []byte(ownkeys.Anchors + name), Values: true}) {
-		if err != nil {
-			return search, err
+	var suspects sync.WaitGroup
+	defer suspects.Wait()
+	suspects.Go(func() {
+		for {
+			select {
+			case name := <-s.suspects:
+				sweep(name)
+			case <-ctx.Done():
+				return
+			}
 		}
-		// In a standby, a head may have expired while its renewal is in transfer. A verdict from then must not outlast the promotion.
-		if s.cluster.Fence().Closed() {
-			return search, failure
-		}
-		name, number, ok := tree.ParseKey(string(item.Key))
-		if !ok {
-			continue
+	})
+	for rest := every; ; {
+		select {
+		case <-s.flushed:
+		case <-time.After(rest):
+		case <-ctx.Done():
+			return
 		}
 		began := time.Now()
-		garbage, err := s.condemn(ctx, &item)
-		switch {
-		case err != nil:
-		case !garbage:
-			search += time.Since(began)
-		default:
-			err = s.remove(ctx, name, number, item.Key)
-		}
-		if failure == nil { // one partition must not stop the work in the others
-			failure = err
-		}
+		found := sweep("")
+		rest = found.rest(every, time.Since(began))
 	}
-	return search, failure
 }
 
-// condemn reports whether the head of an anchor is gone. Before that, it empties the anchor, so that no restore completes the tree.
-// A mark is empty from the start, unless it is that of staged pages. It then has the form of an anchor that no head names.
-func (s *Sweeper) condemn(ctx context.Context, item *client.Item) (bool, error) {
-	anchor, ok := tree.ParseAnchor(resp.Text(item.Value))
-	if !ok || anchor.Until > wallclock.Now().UnixMilli() {
-		return len(item.Value) == 0, nil
-	}
-	value, err := s.cluster.Get(ctx, []byte(anchor.Key))
-	if err != nil && kverr.CodeOf(err) != kverr.NotFound {
-		return false, err
-	}
-	if tree.IsHead(value.Attributes.ContentType) {
-		if head, ok := tree.ParseHead(resp.Text(value.Value)); !ok || head.Name.AnchorKey() == resp.Text(item.Key) {
-			return false, nil
-		}
-	}
-	// A RENAME since the listing has changed the anchor.
-	_, err = s.cluster.Put(ctx, item.Key, nil, client.IfVersion(item.Version), client.NoDefaultTTL())
-	if errors.Is(err, client.ErrPreconditionFailed) {
-		return false, nil
-	}
-	return err == nil, err
+// Found counts the anchors and marks that a search has examined.
+type Found struct {
+	Live, Dead int
+	Failed     int // dead ones that it could not remove
 }
 
-// remove deletes all pages of a tree, or those of a mark. Then it deletes the anchor or the mark.
-func (s *Sweeper) remove(ctx context.Context, name tree.Name, number uint64, key []byte) (err error) {
-	if number == 0 {
-		var n uint64
-		n, err = s.cluster.DeletePrefix(ctx, []byte(name.PagePrefix()), nil)
-		s.swept(float64(n))
-	} else {
-		err = s.removeSubtree(ctx, name, number)
+// rest returns the time until the next search. It is the duration of the last one, multiplied by the remaining trees
+// for each removed one. So searches that free more get more time.
+func (f Found) rest(every, took time.Duration) time.Duration {
+	removed := f.Dead - f.Failed
+	if removed > leastWorkers*deadOfWorker {
+		every /= hurry
 	}
-	if err == nil {
-		_, err = s.cluster.Delete(ctx, key)
-	}
-	return err
+	return max(every, took*time.Duration(min((f.Live+f.Failed)/(removed+1), mostRest)))
 }
 
-// removeSubtree deletes a page after the pages below it. So a later sweeper can continue.
-func (s *Sweeper) removeSubtree(ctx context.Context, name tree.Name, number uint64) error {
-	page, err := s.cluster.Get(ctx, []byte(name.PageKey(number)))
-	if kverr.CodeOf(err) == kverr.NotFound {
-		return nil
+// Sweep examines one tree, or all if the name is empty.
+func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (Found, error) {
+	if level, _ := s.cluster.Level(); level < ring.TreeLevel || s.cluster.Fence().Closed() {
+		return Found{}, nil
 	}
-	if err != nil {
-		return err
-	}
-	below, leaves, _ := tree.Children(resp.Text(page.Value)) // an invalid page has none
-	var ops []client.Op
-	for _, child := range below {
-		if leaves {
-			ops = append(ops, client.Op{Kind: client.OpDelete, Key: []byte(name.PageKey(child))})
-		} else if err := s.removeSubtree(ctx, name, child); err != nil {
-			return err
+	w := search{Sweeper: s, whole: name == "", verdicts: make(chan verdict)}
+	var items []client.Item
+	for item, err := range s.cluster.Scan(ctx, client.Range{Prefix: []byte(ownkeys.Anchors + name), Values: true}) {
+		if err != nil {
+			w.failure = cmp.Or(w.failure, err)
+			break
+		}
+		if _, _, ok := tree.ParseKey(string(item.Key)); ok {
+			items = append(items, item)
+		}
+		if len(items) == shuffled {
+			w.examine(ctx, items)
+			items = nil
 		}
 	}
-	for part := range slices.Chunk(append(ops, client.Op{Kind: client.OpDelete, Key: []byte(name.PageKey(number))}), 1024) {
-		if _, err := s.cluster.Atomic(ctx, part); err != nil {
-			return err
-		}
-		s.swept(float64(len(part)))
+	w.examine(ctx, items)
+	for w.running > 0 {
+		w.await()
 	}
-	return nil
+	if w.whole && w.failure == nil {
+		s.backlog.Store(int64(w.found.Dead))
+	}
+	return w.found, w.failure
+}
+
+// search is one call of Sweep.
+type search struct {
+	*Sweeper
+	whole    bool // it examines all trees
+	verdicts chan verdict
+	running  int
+	found    Found
+	failure  error // the first one: one partition must not stop the work in the others
+}
+
+type verdict struct {
+	dead bool
+	err  error
+}
+
+// examine starts the work on each anchor or mark. Their order is random, so that gateways which search at the same time
+// remove different trees.
+func (w *search) examine(ctx context.Context, items []client.Item) {
+	for _, i := range rand.Perm(len(items)) {
+		for w.running >= min(leastWorkers+w.Backlog()/deadOfWorker, mostWorkers) {
+			w.await()
+		}
+		// In a standby, a head may have expired while its renewal is in transfer. A verdict from then must not outlast
+		// the promotion.
+		if w.cluster.Fence().Closed() || ctx.Err() != nil {
+			return
+		}
+		w.running++
+		go func() {
+			dead, err := w.isGarbage(ctx, &items[i])
+			if dead {
+				err = w.remove(ctx, &items[i])
+			}
+			w.verdicts <- verdict{dead, err}
+		}()
+	}
+}
+
+// await waits until the work on one anchor or mark has ended.
+func (w *search) await() {
+	v := <-w.verdicts
+	w.running--
+	w.failure = cmp.Or(w.failure, v.err)
+	if !v.dead {
+		w.found.Live++
+		return
+	}
+	w.found.Dead++
+	if v.err != nil {
+		w.found.Failed++
+	}
+	if w.whole && w.found.Dead > w.Backlog() {
+		w.backlog.Store(int64(w.found.Dead))
+	}
 }
