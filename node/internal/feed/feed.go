@@ -21,6 +21,7 @@ import (
 	"github.com/kringdb/kring/internal/keyfilter"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/host"
+	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/guard"
@@ -113,6 +114,9 @@ type feed struct {
 	filterBytes int
 	refused     []*kringv1.FeedResponse_Refusal // for the next response
 
+	entries, skipped int           // that the feed has read, and those of them that no filter has selected
+	paced            chan struct{} // closed at the end of the pause after a read of old changes; nil: there is no pause
+
 	changed  chan struct{} // capacity 1: marked is not empty
 	mu       sync.Mutex
 	followed map[ring.PartitionID]*cursor // only the feed's goroutine changes it
@@ -164,9 +168,15 @@ func (f *feed) serve() (err error) {
 	defer rested.Stop()
 	changed := f.changed
 	for err == nil {
+		accepted := requests
+		if f.paced != nil {
+			accepted = nil
+		}
 		select {
-		case req := <-requests:
+		case req := <-accepted:
 			err = f.handle(req)
+		case <-f.paced:
+			f.paced = nil
 		case <-changed:
 			changed = nil
 			rested.Reset(feedRest)
@@ -336,6 +346,8 @@ func (f *feed) sendOld(positions []*kringv1.FeedPosition) error {
 	}
 	resp := &kringv1.FeedResponse{Read: true}
 	var cursors []*cursor
+	began := time.Now()
+	f.entries, f.skipped = 0, 0
 	for room := feedBytes; room > 0 && len(positions) > 0; positions = positions[1:] {
 		id, limit := ring.PartitionID(positions[0].GetPartition()), uint64(math.MaxUint64)
 		if c := f.followed[id]; c != nil {
@@ -347,10 +359,25 @@ func (f *feed) sendOld(positions []*kringv1.FeedPosition) error {
 		}
 		resp.Runs = append(resp.Runs, run)
 	}
+	f.pace(time.Since(began))
 	if err := f.sendProgress(cursors); err != nil {
 		return err
 	}
 	return f.send(resp)
+}
+
+// pace delays the client's next request after a read of old changes. The log has no index of keys, so a watch of a few
+// keys may read the whole history. Only the entries that no filter has selected count, and new changes do not wait.
+func (f *feed) pace(worked time.Duration) {
+	if f.skipped == 0 {
+		return
+	}
+	wasted, paced := worked*time.Duration(f.skipped)/time.Duration(f.entries), make(chan struct{})
+	f.paced = paced
+	f.server.Go(func() {
+		defer close(paced)
+		f.server.Pacer.Rest(f.stream.Context(), pacer.History, wasted, f.server.Pacer.UrgentIfIdle())
+	})
 }
 
 func (f *feed) send(resp *kringv1.FeedResponse) error {
@@ -375,9 +402,14 @@ func (f *feed) read(id ring.PartitionID, after, limit uint64, room *int) (*kring
 			return nil, err
 		}
 		run.Through, *room = e.Seq, *room-len(b)
+		selected := len(run.Changes)
 		f.appendChange(run, &e)
 		for i := range e.Parts {
 			f.appendChange(run, &e.Parts[i])
+		}
+		f.entries++
+		if len(run.Changes) == selected {
+			f.skipped++
 		}
 	}
 	return run, nil

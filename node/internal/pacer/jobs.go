@@ -11,13 +11,15 @@ const (
 	Rereplication            // the same for a partition that lacks copies
 	Flush                    // writes applied data; urgent if writes would soon wait for it
 	Compaction               // merges tables; urgent as a flush is
-	Collection               // counts and rewrites value files; urgent on a low disk
+	Collection               // counts and rewrites value files; urgent on a low disk, or if it falls behind
 	LogFile                  // fills the next file of the log with zeros; urgent if the log waits for it
 	Survey                   // measures the sizes of partitions; never urgent
 	Usage                    // serves "kring du"; urgent on an idle node
 	Listing                  // serves a costly listing or count; urgent on an idle node; the node sets its share by its processors
 	SmallListing             // the same for those that take one turn
 	Indexing                 // reads keys for the range index; urgent on an idle node
+	Answers                  // deletes expired answers to idempotency keys; urgent if it falls behind
+	History                  // reads old changes that no resumed watch selects; urgent on an idle node
 )
 
 const ms, us = time.Millisecond, time.Microsecond
@@ -43,6 +45,9 @@ var jobs = [...]rule{
 	SmallListing: {usual: part{counted: 4 * ms}, madeUp: 20 * ms},
 	// The index saves more time than it takes.
 	Indexing: {turn: ms, usual: part{1. / 3, 2 * ms}},
+	Answers:  {turn: ms, usual: part{1. / 3, 2 * ms}, madeUp: 50 * ms},
+	// A watch that resumes after a short interruption does not pause.
+	History: {usual: part{1. / 3, 10 * ms}, madeUp: 50 * ms},
 }
 
 // nearlyStopped makes each pause last longestPause.
