@@ -1,0 +1,166 @@
+package gaps
+
+import (
+	"bytes"
+	"iter"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kringdb/kring/node/store/internal/keyspan"
+)
+
+const (
+	seekSteps  = 8  // what a seek costs, in steps to the next record
+	leastSteps = 16 // that one move must cost to record a gap
+)
+
+// Excisions opens iterators, and counts the repairs that have replaced records. Each repair ends all gaps.
+type Excisions interface {
+	NewIter(db *pebble.DB, o *pebble.IterOptions) (*pebble.Iterator, error)
+	Count() uint64
+}
+
+// Iter is a Pebble iterator that skips gaps and records new ones. After each SetBounds, it makes one pass: with First
+// and Next, or with Last and Prev.
+type Iter struct {
+	raw       *pebble.Iterator
+	set       *Set
+	gaps      map[Prefix][]gap // that hold for the state which raw sees
+	opened    uint64           // Set.clock
+	excisions uint64
+
+	bounds  keyspan.Span
+	reverse bool
+	parts   []keyspan.Span // of the bounds, between the gaps, in the order of the pass
+	next    int            // in parts
+	from    []byte         // the bound of the range that the present move covers
+	steps   uint64         // in raw's statistics, before the present move
+}
+
+// NewIter returns an iterator that knows the gaps of these partitions. The caller must close it.
+func (s *Set) NewIter(db *pebble.DB, x Excisions, partitions iter.Seq[Prefix]) (_ *Iter, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	it := &Iter{set: s, opened: s.clock, excisions: x.Count()}
+	if it.raw, err = x.NewIter(db, nil); err != nil {
+		return nil, err
+	}
+	s.iterators++
+	if count := x.Count(); count != s.excisions {
+		s.gaps, s.gapBytes, s.excisions = nil, 0, count
+	}
+	if len(s.gaps) > 0 {
+		it.gaps = make(map[Prefix][]gap)
+		for prefix := range partitions {
+			if gaps := s.gaps[prefix]; gaps != nil {
+				it.gaps[prefix] = gaps
+			}
+		}
+	}
+	return it, nil
+}
+
+// Clone returns another iterator over the same state. The caller must close it.
+func (it *Iter) Clone(o pebble.CloneOptions) (*Iter, error) {
+	raw, err := it.raw.Clone(o)
+	if err != nil {
+		return nil, err
+	}
+	it.set.mu.Lock()
+	defer it.set.mu.Unlock()
+	it.set.iterators++
+	return &Iter{raw: raw, set: it.set, gaps: it.gaps, opened: it.opened, excisions: it.excisions}, nil
+}
+
+func (it *Iter) Close() error {
+	s := it.set
+	s.mu.Lock()
+	s.iterators--
+	if s.iterators == 0 {
+		s.forgetWrites()
+	}
+	s.mu.Unlock()
+	return it.raw.Close()
+}
+
+func (it *Iter) Key() []byte                  { return it.raw.Key() }
+func (it *Iter) ValueAndErr() ([]byte, error) { return it.raw.ValueAndErr() }
+func (it *Iter) Error() error                 { return it.raw.Error() }
+func (it *Iter) Stats() pebble.IteratorStats  { return it.raw.Stats() }
+
+func (it *Iter) ResetStats() {
+	it.raw.ResetStats()
+	it.steps = 0
+}
+
+// SetBounds sets a range within one partition. The keys must not change during the pass.
+func (it *Iter) SetBounds(from, to []byte) {
+	rest := keyspan.Span{From: from, To: to}
+	it.bounds, it.parts, it.next = rest, it.parts[:0], 0
+	for _, g := range it.gaps[Prefix(from)] {
+		if !g.Within(rest).Empty() {
+			it.parts = append(it.parts, keyspan.Span{From: rest.From, To: g.From})
+			rest.From = g.To
+		}
+	}
+	it.parts = slices.DeleteFunc(append(it.parts, rest), keyspan.Span.Empty)
+}
+
+func (it *Iter) First() bool {
+	it.reverse, it.from = false, append(it.from[:0], it.bounds.From...)
+	return it.finishMove(false)
+}
+
+// Next seeks past the older versions of a key, of which a memtable can have thousands. Pebble's default comparer takes
+// the whole key for its prefix.
+func (it *Iter) Next() bool {
+	it.from = append(append(it.from[:0], it.raw.Key()...), 0)
+	return it.finishMove(it.raw.NextPrefix())
+}
+
+func (it *Iter) Last() bool {
+	slices.Reverse(it.parts)
+	it.reverse, it.from = true, append(it.from[:0], it.bounds.To...)
+	return it.finishMove(false)
+}
+
+func (it *Iter) Prev() bool {
+	it.from = append(it.from[:0], it.raw.Key()...)
+	return it.finishMove(it.raw.Prev())
+}
+
+// finishMove continues in the next parts until the iterator is valid. It records a gap if the move was costly.
+func (it *Iter) finishMove(valid bool) bool {
+	var seeks uint64
+	for ; !valid && it.next < len(it.parts) && it.raw.Error() == nil; it.next++ {
+		it.raw.SetBounds(it.parts[it.next].From, it.parts[it.next].To)
+		if it.reverse {
+			valid = it.raw.Last()
+		} else {
+			valid = it.raw.First()
+		}
+		seeks++
+	}
+	before := it.steps
+	it.steps = it.raw.Stats().InternalStats.PointCount
+	if it.steps-before+seeks*seekSteps > leastSteps && it.raw.Error() == nil {
+		if empty := it.passed(valid); !empty.Empty() {
+			it.set.add(keyspan.Span{From: bytes.Clone(empty.From), To: bytes.Clone(empty.To)}, it)
+		}
+	}
+	return valid
+}
+
+// passed returns the range in which the present move has found no key.
+func (it *Iter) passed(valid bool) keyspan.Span {
+	switch {
+	case it.reverse && valid:
+		return keyspan.Span{From: keyspan.Successor(it.raw.Key()), To: it.from}
+	case it.reverse:
+		return keyspan.Span{From: it.bounds.From, To: it.from}
+	case valid:
+		return keyspan.Span{From: it.from, To: it.raw.Key()}
+	}
+	return keyspan.Span{From: it.from, To: it.bounds.To}
+}
