@@ -1,11 +1,9 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -17,8 +15,8 @@ import (
 // The value of an answer, little endian: format byte; version, time in Unix milliseconds and number, 8 bytes each;
 // flags, 1; hash; CRC-32C of the whole key in Pebble and everything before, 4.
 //
-// An answer older than entry.AnswersKeptMillis no longer counts. Each applied idempotent request deletes a few of
-// those, so not many of them exist. The time of an answer comes from answeredAt, because the hybrid time of an entry
+// An answer older than entry.AnswersKeptMillis no longer counts. The store deletes those in the background
+// (answer_sweep.go). The time of an answer comes from answeredAt, because the hybrid time of an entry
 // may be hours ahead. With the hybrid time alone, answers could expire too early or stay for hours.
 const (
 	formatAnswer      = 1
@@ -26,8 +24,6 @@ const (
 
 	flagAnswerExisted  = 1
 	flagAnswerIsNumber = 2
-
-	answersSwept = 4 // most old answers that each new one deletes
 )
 
 func appendAnswerKey(dst []byte, p ring.PartitionID, generation uint32, idempotencyKey []byte) []byte {
@@ -101,99 +97,6 @@ func addAnswer(b *pebble.Batch, p ring.PartitionID, generation uint32, e *entry.
 	}
 	*scratch = appendAnswerTime((*scratch)[:0], p, generation, millis, e.Idempotency.Key)
 	return b.Set(*scratch, nil, nil)
-}
-
-// sweepAnswers adds to b the deletion of a few answers that are too old by the time of batch. It sees only answers that
-// are in Pebble already. So b must be empty: new answers to the same requests must come after the deletions.
-func (d *disk) sweepAnswers(b *pebble.Batch, batch []Applied) error {
-	var newest map[ring.PartitionID]Applied
-	var counts map[ring.PartitionID]int
-	for _, a := range batch {
-		if a.Entry.Idempotency == nil || answeredAt(a.Entry, a.Millis) < entry.AnswersKeptMillis {
-			continue
-		}
-		if newest == nil {
-			newest, counts = make(map[ring.PartitionID]Applied), make(map[ring.PartitionID]int)
-		}
-		newest[a.Partition] = a
-		counts[a.Partition]++
-	}
-	for id, a := range newest {
-		if err := d.sweepPartition(b, id, answeredAt(a.Entry, a.Millis)-entry.AnswersKeptMillis, answersSwept*counts[id]); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (d *disk) sweepPartition(b *pebble.Batch, id ring.PartitionID, before uint64, limit int) error {
-	generation := d.generation(id)
-	from, floor := d.answerFloors.of(id, generation), appendAnswerTime(nil, id, generation, before, nil)
-	if bytes.Compare(from, floor) >= 0 {
-		return nil
-	}
-	iter, err := d.excisions.NewIter(d.db, &pebble.IterOptions{LowerBound: from, UpperBound: floor})
-	if err != nil {
-		return diskio.DataError(err)
-	}
-	for valid := iter.First(); valid && err == nil; valid = iter.Next() {
-		if limit == 0 {
-			floor = bytes.Clone(iter.Key())
-			break
-		}
-		limit--
-		err = d.sweepAnswer(b, id, generation, iter.Key())
-	}
-	if err := firstError(err, diskio.DataError(iter.Error()), diskio.DataError(iter.Close())); err != nil {
-		return err
-	}
-	d.answerFloors.set(id, floor)
-	return nil
-}
-
-// answerFloors has, for each partition, a key below which no T record exists. A sweep begins there, and so does not step over
-// the tombstones of all earlier sweeps. Only the applies of a partition use its floor, and the caller orders those.
-type answerFloors struct {
-	mu   sync.Mutex
-	keys map[ring.PartitionID][]byte
-}
-
-func (f *answerFloors) of(id ring.PartitionID, generation uint32) []byte {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	prefix := appendPrefix(nil, spaceAnswerTime, id, generation)
-	if key := f.keys[id]; bytes.HasPrefix(key, prefix) {
-		return key
-	}
-	return prefix
-}
-
-func (f *answerFloors) set(id ring.PartitionID, key []byte) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.keys == nil {
-		f.keys = make(map[ring.PartitionID][]byte)
-	}
-	f.keys[id] = key
-}
-
-// lower makes room for a new answer of this time. That changes a floor only after a clock has gone back.
-func (f *answerFloors) lower(id ring.PartitionID, millis uint64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if key := f.keys[id]; key != nil && millis <= binary.BigEndian.Uint64(key[dataKeyPrefixBytes:]) {
-		f.keys[id] = binary.BigEndian.AppendUint64(bytes.Clone(key[:dataKeyPrefixBytes]), millis)
-	}
-}
-
-// sweepAnswer deletes an index record, and also its answer unless a later request has replaced that.
-func (d *disk) sweepAnswer(b *pebble.Batch, id ring.PartitionID, generation uint32, index []byte) error {
-	millis, key := binary.BigEndian.Uint64(index[dataKeyPrefixBytes:]), index[dataKeyPrefixBytes+8:]
-	a, ok, err := d.answer(id, key)
-	if err == nil && ok && a.Millis == millis {
-		err = diskio.DataError(b.Delete(appendAnswerKey(nil, id, generation, key), nil))
-	}
-	return firstError(err, diskio.DataError(b.Delete(index, nil)))
 }
 
 func (d *disk) Answer(p ring.PartitionID, idempotencyKey []byte) (Answer, bool, error) {

@@ -105,9 +105,12 @@ func (c *collector) tryCompression(u *fileUse) error {
 	return nil
 }
 
-// begin starts work that pauses unless space is scarce. pause returns an error if the work must end.
+// begin starts work that pauses unless space is scarce or the collector is behind. pause returns an error if the work
+// must end.
 func (c *collector) begin(ctx context.Context) (pause func() error, _ *pacer.Work) {
-	work := c.pacer.Begin(pacer.Collection, func() pacer.Urgency { return pacer.UrgentIf(c.space.scarce()) })
+	work := c.pacer.Begin(pacer.Collection, func() pacer.Urgency {
+		return pacer.UrgentIf(c.space.scarce() || c.behind.Load())
+	})
 	return func() error {
 		work.Pause(ctx)
 		return firstError(ctx.Err(), c.log.Err())

@@ -37,10 +37,12 @@ type collector struct {
 	damage  *damage
 	pacer   *pacer.Pacer
 
-	running sync.Mutex  // held during a round; taken before all other locks
-	worker              // due: pointers may have changed
-	sawFull atomic.Bool // the disk was full at the last look
-	sawLow  atomic.Bool // the same for low
+	running sync.Mutex   // held during a round; taken before all other locks
+	worker               // due: pointers may have changed
+	sawFull atomic.Bool  // the disk was full at the last look
+	sawLow  atomic.Bool  // the same for low
+	garbage atomic.Int64 // dead bytes in the files that the last round has left
+	behind  atomic.Bool  // see noteGarbage
 
 	// Guarded by running; see tightBelow.
 	live     int64  // bytes of all separated values, by the last census
@@ -123,6 +125,8 @@ func (c *collector) rest(worked time.Duration, more bool) time.Duration {
 	least := c.options.ReclaimAfter / roundsPerReclaim
 	_, bytes := c.files.usage()
 	switch {
+	case more && c.behind.Load() && !c.space.low():
+		return 0
 	case c.space.scarce():
 		return max(min(least, collectAgain), shortRest*worked)
 	case more || c.sizes.growth() > bytes/8:
@@ -149,6 +153,7 @@ func (c *collector) collect(ctx context.Context) (worked time.Duration, more boo
 	if err := c.retire(dead); err != nil {
 		return 0, false, err
 	}
+	c.noteGarbage(uses)
 	budget := c.rewriteBudget() // asks for the free space, which tightBelow needs too
 	tight := c.tightBelow()
 	victims, more := pickVictims(uses, c.options.SegmentBytes, budget, tight)
@@ -170,7 +175,19 @@ func (c *collector) collect(ctx context.Context) (worked time.Duration, more boo
 	if err != nil {
 		return 0, false, err
 	}
+	c.noteGarbage(slices.DeleteFunc(uses, func(u *fileUse) bool { return slices.Contains(victims, u.file) }))
 	return worked, more, c.retire(victims)
+}
+
+// noteGarbage records the dead bytes of these files. The collector is behind if they exceed the live bytes by more than
+// a round can rewrite. It then neither pauses nor rests.
+func (c *collector) noteGarbage(uses []*fileUse) {
+	var dead int64
+	for _, u := range uses {
+		dead += max(u.file.size-u.live, 0)
+	}
+	c.garbage.Store(dead)
+	c.behind.Store(dead > c.live+rewriteSegments*c.options.SegmentBytes)
 }
 
 // tightBelow returns the file number below which tightShare applies. On a full disk, it applies to all files.

@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
 	"github.com/kringdb/kring/node/store/internal/wal"
@@ -73,6 +74,8 @@ type disk struct {
 	reclaimer reclaimer
 	collector collector
 	pruner    pruner
+	answers   answerSweeper
+	lookups   lookups
 	indexer   indexer
 	ingester  ingester
 	files     valueFiles
@@ -87,14 +90,14 @@ type disk struct {
 	installing sync.RWMutex
 	// applying is held shared from the moment a batch becomes visible until `applied` includes it. A caller that needs
 	// both to agree holds it exclusively.
-	applying     sync.RWMutex
-	scratch      sync.Pool // of *[]byte
-	reads        *cold.Disk
-	cache        valueCache
-	staged       staged
-	index        *rangeindex.Index
-	expiries     map[ring.PartitionID]*expiryIndex // guarded by staged.flushing
-	answerFloors answerFloors
+	applying sync.RWMutex
+	scratch  sync.Pool // of *[]byte
+	reads    *cold.Disk
+	cache    valueCache
+	staged   staged
+	index    *rangeindex.Index
+	expiries map[ring.PartitionID]*expiryIndex // guarded by staged.flushing
+	gaps     gaps.Set
 
 	mu         sync.Mutex
 	onSynced   func(Position, error)
@@ -176,6 +179,8 @@ func newDisk(dir string, options Options) *disk {
 	d.reclaimer = reclaimer{store: d, options: &d.options, space: &d.space, worker: newWorker()}
 	d.reclaimer.wait = halfToWhole(2 * d.options.ReclaimAfter)
 	d.pruner = pruner{disk: d, worker: newWorker()}
+	d.answers = answerSweeper{disk: d, worker: newWorker(), partitions: make(map[ring.PartitionID]*answerIndex)}
+	d.lookups = make(lookups, cleanupLookups)
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.ingester.ingest = d.ingestTables
 	d.sizes.init()
@@ -352,6 +357,7 @@ func (d *disk) start() {
 	d.reclaimer.run(d.log, d.reclaimer.loop)
 	d.collector.run(d.log, d.collector.loop)
 	d.pruner.run(d.log, d.pruner.loop)
+	d.answers.run(d.log, d.answers.loop)
 	d.indexer.run(d.log, d.indexer.loop)
 }
 
@@ -415,6 +421,7 @@ func (d *disk) Close() (err error) {
 	}
 	d.background.closing.Store(true)
 	d.indexer.close()
+	d.answers.close()
 	d.pruner.close()
 	d.collector.close()
 	d.reclaimer.close()

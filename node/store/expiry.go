@@ -17,8 +17,8 @@ import (
 // renewals of a key between two flushes leave one record, and each value in Pebble that expires has its record.
 //
 // No write reads the value that it replaces, so the former record becomes stale. Expired deletes the stale records whose
-// time has come, and the pruner deletes the others (prune.go). Both hold staged.flushing from the comparison to the
-// deletion. If a key gets the same expiry again, its record is therefore set after the deletion.
+// time has come, and the pruner deletes the others (prune.go). Both let no flush of the partition come between the
+// comparison and the deletion. If a key gets the same expiry again, its record is therefore set after the deletion.
 
 const (
 	// expiryScan is how many index records Expired reads for each key that is wanted, because some of them are stale.
@@ -33,6 +33,7 @@ type expiryIndex struct {
 	generation uint32
 	floor      []byte // no record has a lower key, so a search skips the tombstones of earlier ones
 	latest     uint64 // no record has a later time; math.MaxUint64: unknown
+	flushes    uint64 // of the partition's staged data
 
 	counted bool // the pruner has visited this generation since the start
 	records int  // at most; valid if counted
@@ -53,6 +54,7 @@ func (d *disk) expiryIndexOf(id ring.PartitionID, generation uint32) *expiryInde
 func (d *disk) indexExpiries(b *pebble.Batch, id ring.PartitionID, p *stagedPartition, keys []string) error {
 	x := d.expiryIndexOf(id, p.generation)
 	x.changes += len(keys)
+	x.flushes++
 	if p.expiresFrom == 0 {
 		return nil
 	}
@@ -89,42 +91,83 @@ func (d *disk) Expired(id ring.PartitionID, before uint64, limit int) (due []Exp
 	defer d.open.RUnlock()
 	d.staged.flushing.Lock()
 	defer d.staged.flushing.Unlock()
-	staged := d.staged.expiresFrom(id)
-	if staged != 0 && staged <= before {
+	if staged := d.staged.expiresFrom(id); staged != 0 && staged <= before {
 		if err := d.flushPartition(id); err != nil {
 			return nil, 0, err
 		}
-		staged = 0
 	}
 	x := d.expiryIndexOf(id, d.generation(id))
-	found, next, err := d.scanExpiries(id, x, before, limit*expiryScan)
+	var found expirySearch
+	err = d.readUnlocked(x, func(index expiryIndex) error {
+		found = expirySearch{index: index}
+		return found.run(d, id, before, limit)
+	})
 	if err != nil {
-		return nil, 0, d.distrust(fmt.Errorf("partition %d: %w", id, err))
-	}
-	var stale [][]byte
-	for _, record := range found {
-		e := decodeExpiry(record)
-		if len(due) == limit {
-			next = e.Millis
-			break
-		}
-		v, _, ok, err := d.lookup(id, e.Key, false)
-		switch {
-		case err != nil:
-			return nil, 0, err
-		case ok && v.Attributes.ExpiresMillis == e.Millis:
-			due = append(due, e)
-		default:
-			stale = append(stale, record)
-		}
-	}
-	if next == 0 || staged != 0 && staged < next {
-		next = staged
+		return nil, 0, err
 	}
 	if d.generation(id) != x.generation { // the lookups were in another generation
 		return nil, max(before, 1), nil
 	}
-	return due, next, d.dropStale(x, stale)
+	x.floor, x.latest = found.index.floor, found.index.latest
+	if staged := d.staged.expiresFrom(id); found.next == 0 || staged != 0 && staged < found.next {
+		found.next = staged
+	}
+	return found.due, found.next, d.dropStale(id, x, found.stale)
+}
+
+// readUnlocked calls read with a copy of x. staged.flushing must be held, and is released during the call, so that
+// flushes and listings do not wait for the disk. If the partition is flushed meanwhile, read runs again with the lock,
+// and then finds its blocks in memory.
+func (d *disk) readUnlocked(x *expiryIndex, read func(expiryIndex) error) error {
+	before := *x
+	d.staged.flushing.Unlock()
+	err := read(before)
+	d.staged.flushing.Lock()
+	if err != nil || x.flushes == before.flushes {
+		return err
+	}
+	return read(*x)
+}
+
+// expirySearch is what one call of Expired finds.
+type expirySearch struct {
+	index expiryIndex
+	due   []Expiry
+	stale [][]byte // X records
+	next  uint64
+}
+
+func (s *expirySearch) run(d *disk, id ring.PartitionID, before uint64, limit int) (err error) {
+	var records [][]byte
+	if records, s.next, err = d.scanExpiries(id, &s.index, before, limit*expiryScan); err != nil {
+		return d.distrust(fmt.Errorf("partition %d: %w", id, err))
+	}
+	for some := range slices.Chunk(records, max(limit, 1)) {
+		current := make([]bool, len(some))
+		if len(s.due) < limit {
+			err = d.lookups.each(len(some), func(i int) error {
+				e := decodeExpiry(some[i])
+				v, _, ok, err := d.lookup(id, e.Key, false)
+				current[i] = ok && v.Attributes.ExpiresMillis == e.Millis
+				return err
+			})
+		}
+		if err != nil {
+			return err
+		}
+		for i, record := range some {
+			switch {
+			case len(s.due) == limit:
+				s.next = decodeExpiry(record).Millis
+				return nil
+			case current[i]:
+				s.due = append(s.due, decodeExpiry(record))
+			default:
+				s.stale = append(s.stale, record)
+			}
+		}
+	}
+	return nil
 }
 
 // scanExpiries returns the keys of up to limit index records with times up to before. No record after those has a time
@@ -196,8 +239,8 @@ func decodeExpiry(record []byte) Expiry {
 	return Expiry{Key: record[expiryKeyPrefixBytes:], Millis: binary.BigEndian.Uint64(record[dataKeyPrefixBytes:])}
 }
 
-// dropStale deletes index records. staged.flushing must be held since they were found to be stale.
-func (d *disk) dropStale(x *expiryIndex, stale [][]byte) error {
+// dropStale deletes index records. staged.flushing must be held, with no flush of the partition since the comparison.
+func (d *disk) dropStale(id ring.PartitionID, x *expiryIndex, stale [][]byte) error {
 	if len(stale) == 0 {
 		return nil
 	}
@@ -208,5 +251,6 @@ func (d *disk) dropStale(x *expiryIndex, stale [][]byte) error {
 		}
 	}
 	x.records = max(x.records-len(stale), 0)
+	defer d.noteCleaned(id)
 	return d.commitStaged(b)
 }

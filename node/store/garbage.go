@@ -1,7 +1,7 @@
 package store
 
 import (
-	"bytes"
+	"context"
 	"slices"
 	"time"
 
@@ -15,8 +15,8 @@ import (
 // The reclaimer (reclaim.go) compacts three kinds of garbage:
 //
 //   - Voids, the ranges of deleted generations. Pebble removes files that lie wholly in them, but small partitions share files.
-//   - Tombstones, if they cover much of the data or the disk is low. A sweep compacts one table of the lowest level at a time.
-//   - The ranges in which listings have wasted many steps on tombstones, as at the head of a queue.
+//   - Deleted keys, if they take much of the tables or the disk is low. A sweep compacts all tables.
+//   - The ranges in which listings have wasted as much work on tombstones as the compaction costs.
 const (
 	reclaimLeast = 64 << 10 // bytes of tombstones' data, or of all voids together; less is left to Pebble
 	// reclaimAtMost limits the wait since the first deletion, as a multiple of the wait since the last one.
@@ -27,11 +27,17 @@ const (
 	sweepShare, sweepShareLow = 4, 20
 	// sweepRest is the rest after a round that is not urgent, as a multiple of its time.
 	sweepRest = 10
+	// sampleRest is the rest after a sample of the tables, as a multiple of its time. A low disk uses sweepRest.
+	sampleRest = 50
+	// compactAtOnce is how many bytes of the lowest level one compaction covers, if they fit roomShare times on the disk.
+	compactAtOnce, roomShare = 128 << 20, 4
 
 	// wasteOfRange is the number of steps over tombstones from which a listing names a range. A seek costs about as much.
 	wasteOfRange = 32
-	// wasteOfSweep is the number of wasted steps that start a compaction. They take about 0.1 s, as a small compaction does.
+	// wasteOfSweep is the least number of wasted steps that start a compaction. They take about 0.1 s, as a small compaction does.
 	wasteOfSweep = 1 << 20
+	// bytesOfStep is how many bytes of tables a compaction rewrites in the time of one step.
+	bytesOfStep = 16
 )
 
 // void is a range of deleted generations of a partition. If the store closes before it is compacted, New finds it again.
@@ -85,6 +91,12 @@ func (r *reclaimer) add(v void) {
 	defer r.mu.Unlock()
 	v.since = time.Now()
 	r.voids = append(r.voids, v)
+}
+
+func (r *reclaimer) waitingVoids() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.voids) + len(r.ripe)
 }
 
 // planVoid returns the ranges of the next void. After each void, the chore rests for as long as it has worked. So voids take at
@@ -157,46 +169,133 @@ func (r *reclaimer) ripensIn(now time.Time) time.Duration {
 	return min(r.voids[len(r.voids)-1].since.Add(r.wait).Sub(now), r.voids[0].since.Add(reclaimAtMost*r.wait).Sub(now))
 }
 
-// planSweep returns the ranges of a sweep, if a look is due and finds enough tombstones.
-func (r *reclaimer) planSweep(c *chore) (ranges []keyspan.Span, wait time.Duration, err error) {
+// planSweep returns the ranges of a sweep, if a look is due and finds enough deleted keys.
+func (r *reclaimer) planSweep(ctx context.Context, c *chore) (ranges []keyspan.Span, wait time.Duration, err error) {
+	if rest := time.Until(r.sampleAt); rest > 0 && !r.space.low() {
+		return nil, rest, nil
+	}
 	if wait := r.takeSweep(); wait > 0 {
 		return nil, wait, nil
-	}
-	m := r.db.Metrics()
-	garbage, all := int64(m.Table.Garbage.PointDeletionsBytesEstimate), m.Total().TablesSize
-	full, some := r.space.full.Load(), garbage*sweepShareLow >= all
-	urgent := garbage*sweepShare >= all || full && some
-	if wanted := urgent || full || r.space.low() && some; !wanted || garbage < reclaimLeast {
-		return nil, never, nil
-	}
-	if rest := c.rest(sweepRest); !urgent && rest > 0 {
-		r.sweepIn(rest)
-		return nil, rest, nil
 	}
 	levels, err := r.db.SSTables()
 	if err != nil {
 		return nil, never, err
 	}
-	upper, from := slices.Concat(levels[:lowestLevel]...), []byte{0}
-	add := func(to []byte) {
-		overlaps := func(t pebble.SSTableInfo) bool {
-			return bytes.Compare(t.Largest.UserKey, from) >= 0 && bytes.Compare(t.Smallest.UserKey, to) <= 0
-		}
-		if s := (keyspan.Span{From: from, To: to}); !s.Empty() && slices.ContainsFunc(upper, overlaps) {
-			ranges = append(ranges, s)
-		}
-		from = to
+	garbage, all := r.estimate(ctx, levels), bytesOfTables(slices.Concat(levels...))
+	r.garbage.Store(garbage)
+	full, some := r.space.full.Load(), garbage*sweepShareLow >= all
+	urgent := garbage*sweepShare >= all || full && some
+	if wanted := urgent || full || r.space.low() && some; !wanted || garbage < reclaimLeast {
+		return nil, 0, nil // the estimate may have scheduled another look
 	}
-	for _, t := range levels[lowestLevel] {
-		add(t.Smallest.UserKey)
+	if rest := c.rest(sweepRest); !urgent && rest > 0 {
+		r.sweepIn(rest)
+		return nil, rest, nil
 	}
-	add([]byte{0xff, 0xff}) // after all keys
+	var upper []keyspan.Span
+	for _, t := range slices.Concat(levels[:lowestLevel]...) {
+		upper = append(upper, spanOfTable(&t))
+	}
+	ranges, _ = r.divide(upper, levels[lowestLevel])
 	return ranges, never, nil
+}
+
+// estimate returns the bytes that a sweep would free. A sample misses a few deleted keys among many others. So a low
+// disk, which needs their space too, also believes Pebble's estimate.
+func (r *reclaimer) estimate(ctx context.Context, levels [][]pebble.SSTableInfo) (garbage int64) {
+	tables, rest := slices.Concat(levels...), time.Duration(sampleRest)
+	all := bytesOfTables(tables)
+	if len(tables) == len(levels[lowestLevel]) || all < reclaimLeast {
+		return 0
+	}
+	if r.space.low() {
+		garbage, rest = int64(r.db.Metrics().Table.Garbage.PointDeletionsBytesEstimate), sweepRest
+	}
+	began := time.Now()
+	if garbage*sweepShareLow >= all {
+		return garbage
+	}
+	if wait := r.sampleAt.Sub(began); wait > 0 {
+		r.sweepIn(wait)
+		return garbage
+	}
+	sampled, err := r.store.sampleGarbage(ctx, tables)
+	r.sampleAt = time.Now().Add(rest * time.Since(began))
+	if err != nil && ctx.Err() == nil {
+		r.sweepIn(reclaimAgain)
+		if compacted := diskio.IsGone(err); !compacted {
+			r.options.Logger.Warn("cannot estimate the space of deleted keys: the node tries again later", "error", err)
+		}
+	}
+	return max(garbage, sampled)
+}
+
+func spanOfTable(t *pebble.SSTableInfo) keyspan.Span {
+	return keyspan.Span{From: t.Smallest.UserKey, To: keyspan.Successor(t.Largest.UserKey)}
+}
+
+// divide returns ranges for compactions that cover the wanted ones, and the bytes of the lowest level that they rewrite.
+//
+// Beside writes, each compaction flushes a memtable that spans all partitions, and merges it with the whole next level.
+// So one compaction covers as many neighbouring tables as the disk has room for.
+func (r *reclaimer) divide(wanted []keyspan.Span, lowest []pebble.SSTableInfo) (ranges []keyspan.Span, total uint64) {
+	limit := uint64(compactAtOnce)
+	if free := r.space.free.Load(); free > 0 || r.space.full.Load() {
+		limit = min(limit, free/roomShare)
+	}
+	wanted = keyspan.Merge(wanted)
+	var size uint64 // of the tables in the last range
+	for i, joins := 0, false; i < max(len(lowest), 1); i++ {
+		area, tableBytes := areaOf(lowest, i)
+		part := hullWithin(wanted, area)
+		switch {
+		case part.Empty():
+			joins = false
+			continue
+		case joins && size+tableBytes <= limit:
+			ranges[len(ranges)-1].To = part.To
+		default:
+			ranges, size = append(ranges, part), 0
+		}
+		joins, size, total = true, size+tableBytes, total+tableBytes
+	}
+	return ranges, total
+}
+
+// areaOf returns the keys from a table of a level up to the next one, and the table's size. The areas cover all keys.
+func areaOf(level []pebble.SSTableInfo, i int) (area keyspan.Span, size uint64) {
+	area = keyspan.Span{From: []byte{0}, To: []byte{0xff, 0xff}}
+	if len(level) == 0 {
+		return area, 0
+	}
+	if i > 0 {
+		area.From = level[i].Smallest.UserKey
+	}
+	if i+1 < len(level) {
+		area.To = level[i+1].Smallest.UserKey
+	}
+	return area, level[i].Size
+}
+
+// hullWithin returns the smallest span that covers what the sorted spans have of an area.
+func hullWithin(spans []keyspan.Span, area keyspan.Span) (hull keyspan.Span) {
+	for _, s := range spans {
+		switch part := s.Within(area); {
+		case part.Empty():
+		case hull.Empty():
+			hull = part
+		default:
+			hull.To = part.To
+		}
+	}
+	return hull
 }
 
 func (r *reclaimer) finishSweep(cramped bool) {
 	if cramped {
 		r.sweepIn(0)
+	} else {
+		r.garbage.Store(0)
 	}
 }
 
@@ -226,6 +325,7 @@ func (r *reclaimer) sweepIn(wait time.Duration) {
 // waste is what listings have spent on tombstones and overwritten values since the last compaction for them.
 type waste struct {
 	steps  int
+	needed int            // steps that pay for the compaction; 0: not known yet
 	most   int            // steps of a single listing
 	ranges []keyspan.Span // of that listing
 }
@@ -241,7 +341,7 @@ func (r *reclaimer) noteWaste(steps int, ranges []keyspan.Span) {
 	if steps >= r.waste.most {
 		r.waste.most, r.waste.ranges = steps, ranges
 	}
-	if r.waste.steps >= wasteOfSweep {
+	if r.waste.steps >= max(r.waste.needed, wasteOfSweep) {
 		r.wake()
 	}
 }
@@ -251,13 +351,24 @@ func (r *reclaimer) planWaste(c *chore) (ranges []keyspan.Span, wait time.Durati
 	r.mu.Lock()
 	w := r.waste
 	r.mu.Unlock()
-	if w.steps < wasteOfSweep {
+	if w.steps < max(w.needed, wasteOfSweep) {
 		return nil, never, nil
 	}
 	if rest := c.rest(sweepRest); rest > 0 {
 		return nil, rest, nil
 	}
-	if ranges = keyspan.Merge(slices.DeleteFunc(slices.Clone(w.ranges), keyspan.Span.Empty)); len(ranges) == 0 {
+	levels, err := r.db.SSTables()
+	if err != nil {
+		return nil, never, err
+	}
+	ranges, rewritten := r.divide(slices.DeleteFunc(slices.Clone(w.ranges), keyspan.Span.Empty), levels[lowestLevel])
+	if needed := int(rewritten / bytesOfStep); w.steps < needed {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.waste.needed = needed
+		return nil, never, nil
+	}
+	if len(ranges) == 0 {
 		r.finishWaste(false)
 	}
 	return ranges, never, nil

@@ -46,6 +46,14 @@ func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at p
 // swapPointers replaces the records that have not changed since they were read. Its locks keep out the two others that
 // change such records: the flush of staged data, and the deletion of a generation.
 func (d *disk) swapPointers(swaps []swap, files []uint64) error {
+	// The first comparison brings the blocks into memory, so that the one with the locks does not wait for the disk.
+	err := d.lookups.each(len(swaps), func(i int) error {
+		_, err := d.unchanged(&swaps[i])
+		return err
+	})
+	if err != nil {
+		return err
+	}
 	d.flusher.flushing.Lock()
 	defer d.flusher.flushing.Unlock()
 	d.staged.flushing.Lock()
@@ -54,7 +62,7 @@ func (d *disk) swapPointers(swaps []swap, files []uint64) error {
 		return err
 	}
 	b := d.db.NewBatch()
-	err := markFiles(b, files)
+	err = markFiles(b, files)
 	for i := 0; i < len(swaps) && err == nil; i++ {
 		err = d.swapPointer(b, &swaps[i])
 	}
@@ -64,17 +72,21 @@ func (d *disk) swapPointers(swaps []swap, files []uint64) error {
 	return d.commitStaged(b)
 }
 
-func (d *disk) swapPointer(b *pebble.Batch, s *swap) error {
+// unchanged reports whether Pebble still has the record of s.
+func (d *disk) unchanged(s *swap) (bool, error) {
 	present, closer, err := d.db.Get(s.dataKey)
 	if errors.Is(err, pebble.ErrNotFound) {
-		return nil
+		return false, nil
 	}
 	if err != nil {
-		return diskio.DataError(err)
+		return false, diskio.DataError(err)
 	}
-	unchanged := bytes.Equal(present, s.record)
-	if err := closer.Close(); err != nil || !unchanged {
-		return diskio.DataError(err)
+	return bytes.Equal(present, s.record), diskio.DataError(closer.Close())
+}
+
+func (d *disk) swapPointer(b *pebble.Batch, s *swap) error {
+	if unchanged, err := d.unchanged(s); err != nil || !unchanged {
+		return err
 	}
 	d.sizes.correct(placeOf(s.dataKey), int64(s.to.stored)-int64(s.from.stored))
 	return diskio.DataError(b.Set(s.dataKey, appendPointer(headOf(s.record), 0, s.dataKey, s.to), nil))

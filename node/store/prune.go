@@ -30,7 +30,7 @@ const (
 	pruneShare = 4
 	// pruneBytes bounds the records that the pruner sorts at a time.
 	pruneBytes = 4 << 20
-	// pruneAtOnce is how many records it compares while flushes and listings wait. That takes about a millisecond.
+	// pruneAtOnce is how many records it compares while flushes and listings may wait. That takes about a millisecond.
 	pruneAtOnce = 512
 	// After its work, the pruner rests for that time, multiplied by the live records for each stale one. So it keeps up with
 	// any rate of renewals. pruneMostRest limits the factor: a search that finds nothing takes 2% of a core.
@@ -52,16 +52,7 @@ func (p *pruner) loop(ctx context.Context) error {
 
 // round visits the partitions that are due.
 func (p *pruner) round(ctx context.Context) error {
-	d := p.disk
-	var ids []ring.PartitionID
-	d.mu.Lock()
-	for id, partition := range d.partitions {
-		if partition != nil {
-			ids = append(ids, ring.PartitionID(id))
-		}
-	}
-	d.mu.Unlock()
-	for _, id := range ids {
+	for _, id := range p.disk.partitionIDs() {
 		if err := p.visit(ctx, id); err != nil && !isConfined(err) {
 			return err
 		}
@@ -150,18 +141,21 @@ func (d *disk) pruneRecords(id ring.PartitionID, x *expiryIndex, records [][]byt
 	defer d.open.RUnlock()
 	d.staged.flushing.Lock()
 	defer d.staged.flushing.Unlock()
-	stale, err := d.findStale(appendPrefix(nil, spaceData, id, x.generation), records)
+	parts := slices.Collect(slices.Chunk(records, pruneAtOnce/cleanupLookups))
+	found := make([][][]byte, len(parts))
+	err := d.readUnlocked(x, func(expiryIndex) error {
+		return d.lookups.each(len(parts), func(i int) (err error) {
+			found[i], err = d.findStale(appendPrefix(nil, spaceData, id, x.generation), parts[i])
+			return err
+		})
+	})
+	stale := slices.Concat(found...)
 	if err == nil {
 		x.records += len(records)
-		err = d.dropStale(x, stale)
+		err = d.dropStale(id, x, stale)
 	}
 	if err != nil {
 		return 0, d.distrust(fmt.Errorf("partition %d: %w", id, err))
-	}
-	if len(stale) > 0 { // only a flush lets the reclaimer free their space
-		d.mu.Lock()
-		d.markDirty(id)
-		d.mu.Unlock()
 	}
 	return len(stale), nil
 }

@@ -31,9 +31,11 @@ type reclaimer struct {
 
 	worker                // due: a chore may have become due
 	flushes atomic.Uint64 // calls of noteFlush
+	garbage atomic.Int64  // bytes of deleted keys, by the last look
 
 	small      []keyspan.Span // of voids that are not worth a compaction yet; used only by loop
 	smallBytes uint64
+	sampleAt   time.Time // no sample is taken before; used only by loop
 
 	mu      sync.Mutex    // no other lock is taken while it is held
 	voids   []void        // deleted, oldest first; to be compacted after a wait
@@ -47,6 +49,7 @@ type reclaimer struct {
 // garbageStore is the reclaimer's only access to the store's state.
 type garbageStore interface {
 	oldestSnapshot() uint64
+	sampleGarbage(ctx context.Context, tables []pebble.SSTableInfo) (int64, error)
 	unlessConfined(err error) error
 }
 
@@ -78,7 +81,7 @@ func (c *chore) rest(factor int) time.Duration {
 func (r *reclaimer) loop(ctx context.Context) error {
 	chores := []*chore{
 		{plan: r.planVoid, finish: r.finishVoid},
-		{plan: r.planSweep, finish: r.finishSweep},
+		{plan: func(c *chore) ([]keyspan.Span, time.Duration, error) { return r.planSweep(ctx, c) }, finish: r.finishSweep},
 		{plan: r.planWaste, finish: r.finishWaste},
 	}
 	timer := time.NewTimer(0)

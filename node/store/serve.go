@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -120,46 +119,16 @@ func (d *disk) Apply(batch []Applied) error {
 	if err := d.limitStaged(); err != nil {
 		return err
 	}
-	answers, err := d.answers(batch)
-	if err != nil {
-		return err
-	}
 	d.applying.RLock()
 	defer d.applying.RUnlock()
 	origins := d.locate(batch)
 	d.stage(batch, origins)
-	if answers != nil {
-		if err := firstError(diskio.DataError(answers.Commit(pebble.NoSync)), diskio.DataError(answers.Close())); err != nil {
-			return err
-		}
+	if err := d.answers.store(batch); err != nil {
+		return err
 	}
 	d.noteApplied(batch, origins)
 	d.Pacer().NoteRequest()
 	return nil
-}
-
-// answers returns a batch with the answers to idempotent requests; nil: the entries have none, as is usual.
-func (d *disk) answers(batch []Applied) (*pebble.Batch, error) {
-	if !slices.ContainsFunc(batch, func(a Applied) bool { return a.Entry.Idempotency != nil }) {
-		return nil, nil
-	}
-	b := d.db.NewBatch()
-	scratch := d.scratch.Get().(*[]byte)
-	defer d.scratch.Put(scratch)
-	if err := d.unlessConfined(d.sweepAnswers(b, batch)); err != nil {
-		return nil, firstError(err, b.Close())
-	}
-	for i := range batch {
-		a := &batch[i]
-		if a.Entry.Idempotency == nil {
-			continue
-		}
-		d.answerFloors.lower(a.Partition, answeredAt(a.Entry, a.Millis))
-		if err := addAnswer(b, a.Partition, d.generation(a.Partition), a.Entry, a.Millis, scratch); err != nil {
-			return nil, firstError(diskio.DataError(err), b.Close())
-		}
-	}
-	return b, nil
 }
 
 // noteApplied raises applied once the data is visible.

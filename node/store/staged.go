@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
 	"github.com/kringdb/kring/ring"
 )
@@ -311,7 +312,7 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 		size += len(key) + len(value) + entryOverhead
 	}
 	slices.Sort(keys)
-	b := d.db.NewBatchWithSize(size)
+	b, puts := d.db.NewBatchWithSize(size), make([]string, 0, len(keys))
 	for _, key := range keys {
 		value := p.values[key]
 		var op *pebble.DeferredBatchOp
@@ -320,6 +321,7 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 		} else {
 			op = b.SetDeferred(dataKeyPrefixBytes+len(key), len(value))
 			copy(op.Value, value)
+			puts = append(puts, key)
 		}
 		copy(op.Key, appendPrefix(op.Key[:0], spaceData, id, p.generation))
 		copy(op.Key[dataKeyPrefixBytes:], key)
@@ -330,7 +332,11 @@ func (d *disk) writeStaged(id ring.PartitionID, p *stagedPartition) error {
 	if err := firstError(addSlots(b, id, p), d.notePointers(b, id, p), d.indexExpiries(b, id, p, keys)); err != nil {
 		return firstError(err, b.Close())
 	}
-	return d.commitStaged(b)
+	return d.gaps.Put(gapPrefix(id, p.generation), puts, func() error { return d.commitStaged(b) })
+}
+
+func gapPrefix(id ring.PartitionID, generation uint32) (prefix gaps.Prefix) {
+	return gaps.Prefix(appendPrefix(prefix[:0], spaceData, id, generation))
 }
 
 // commitStaged returns when Pebble has accepted the batch or never will. Pebble blocks while its memtables are full. If

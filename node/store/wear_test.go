@@ -126,7 +126,7 @@ func TestListingSkipsTombstonesOutsideOfItsRange(t *testing.T) {
 	})
 }
 
-func TestListingsGetTheirOwnTombstonesCompacted(t *testing.T) {
+func TestListingsStopSteppingOverTheirOwnTombstones(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		options := wearOptions(vfs.NewMem())
 		options.ReclaimAfter = 24 * time.Hour
@@ -197,11 +197,13 @@ func TestCleanersContinueBehindTheirTombstones(t *testing.T) {
 			e := storetest.Put(l.seq, 1, "k", "v")
 			answered(3*kept+1)(0, e)
 			l.Write(5, e)
+			pass(time.Second)
 		}), int64(10))
 
 		l.writeAll("k", 1, answered(kept)) // the clock has gone back
 		late := fmt.Append(nil, l.seq)
 		l.writeAll("k", 1, answered(3*kept+2))
+		pass(time.Second)
 		_, ok, err := l.Answer(5, late)
 		require.NoError(t, err)
 		require.False(t, ok)

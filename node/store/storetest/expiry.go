@@ -3,6 +3,7 @@ package storetest
 import (
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -93,11 +94,13 @@ func requireAnswer(t *testing.T, s store.Store, p ring.PartitionID, e *entry.Ent
 	}, a)
 }
 
+// requireNoAnswer waits, because a store may delete expired answers in the background.
 func requireNoAnswer(t *testing.T, s store.Store, p ring.PartitionID, key string) {
 	t.Helper()
-	_, ok, err := s.Answer(p, []byte(key))
-	require.NoError(t, err)
-	require.False(t, ok)
+	require.Eventually(t, func() bool {
+		_, ok, err := s.Answer(p, []byte(key))
+		return err == nil && !ok
+	}, time.Minute, time.Millisecond, "the answer to %q stays", key)
 }
 
 func testAnswers(t *testing.T, f Factory) {
