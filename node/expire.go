@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/node/entry"
@@ -15,10 +16,10 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-// Expired keys that no request reads are deleted in the background, each by an entry in the log. A round handles at
-// most expirePartitions·expireKeys keys, and the next round follows soon while there are more. That is at most 200,000
-// keys a second, and fewer if the log is slower (replica.Core.ExpiryDue). A round that finds no expired keys costs a
-// look at one number in memory for each partition.
+// Expired keys that no request reads are deleted in the background, each by an entry in the log. A round searches up to
+// expirePartitions at once, and the next round follows soon while there are more. The longer keys have waited, the more
+// of them a round takes, until only the log limits the rate (replica.Core.ExpiryDue). A round that finds no expired keys
+// costs a look at one number in memory for each partition.
 const (
 	expireEvery = 250 * time.Millisecond
 	expireSoon  = 10 * time.Millisecond
@@ -27,6 +28,8 @@ const (
 	expireLinger     = 25
 	expirePartitions = 16
 	expireKeys       = 128 // of a partition in a round: about 0.2 ms of the protocol's time
+	// A round takes expireKeys more for each second of delay, up to expireMostKeys.
+	expireMostKeys = 2048
 )
 
 func newExpiryDelay() prometheus.Histogram {
@@ -40,13 +43,14 @@ func newExpiryDelay() prometheus.Histogram {
 func (e *engine) expireLoop(ctx context.Context) error {
 	timer := time.NewTimer(expireEvery)
 	defer timer.Stop()
+	delays := make(map[ring.PartitionID]time.Duration)
 	for idle := expireLinger; ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
 		}
-		busy, err := e.expireRound()
+		busy, err := e.expireRound(delays)
 		if err != nil {
 			return err
 		}
@@ -64,8 +68,9 @@ func (e *engine) expireLoop(ctx context.Context) error {
 }
 
 // expireRound reports some expired keys to the protocol. It is busy if it has found any, if stale index records
-// may hide some, or if more partitions may be due: after a start, all of them are.
-func (e *engine) expireRound() (busy bool, err error) {
+// may hide some, or if more partitions may be due: after a start, all of them are. delays has the delay of each
+// partition's last search.
+func (e *engine) expireRound(delays map[ring.PartitionID]time.Duration) (busy bool, err error) {
 	e.expiring.Lock()
 	defer e.expiring.Unlock()
 	found := 0
@@ -77,40 +82,57 @@ func (e *engine) expireRound() (busy bool, err error) {
 	e.mu.Lock()
 	due, before := e.core.ExpiryDue(expirePartitions)
 	e.mu.Unlock()
-	for _, p := range due {
-		n, more, err := e.expire(p, before)
-		found, busy = found+n, busy || more
-		if err != nil {
-			return false, err
-		}
+	searches := make([]expirySearch, len(due))
+	var group errgroup.Group
+	for i, p := range due {
+		limit := min(1+int(delays[p].Seconds()), expireMostKeys/expireKeys) * expireKeys
+		group.Go(func() (err error) {
+			searches[i], err = e.expire(p, before, limit)
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return false, err
+	}
+	for i, s := range searches {
+		found, busy, delays[due[i]] = found+s.found, busy || s.more, s.delay
 	}
 	return busy || found > 0 || len(due) == expirePartitions, nil
 }
 
-// expire reports the expired keys of a partition to the protocol. On a follower, its only effect is that the store
-// removes outdated records from its index of expiries. more says that the search has not reached the present.
-func (e *engine) expire(p ring.PartitionID, before uint64) (found int, more bool, err error) {
+// expirySearch is the result of a search in one partition.
+type expirySearch struct {
+	found int
+	more  bool          // the search has not reached the present
+	delay time.Duration // since the expiry of the oldest key that a primary has found
+}
+
+// expire reports up to limit expired keys of a partition to the protocol. On a follower, its only effect is that the
+// store removes outdated records from its index of expiries.
+func (e *engine) expire(p ring.PartitionID, before uint64, limit int) (s expirySearch, err error) {
 	e.mu.Lock()
 	mark, _ := e.core.AppliedMark(p)
 	primary := e.core.LogsExpiries(p)
 	e.mu.Unlock()
-	due, next, err := e.store.Expired(p, before, expireKeys)
-	more = next != 0 && next <= before
+	due, next, err := e.store.Expired(p, before, limit)
+	s.more = next != 0 && next <= before
 	if errors.Is(err, repair.ErrConfined) {
 		due, next, err = nil, before, nil // the partition stays due, and reads judge each key's expiry themselves
 	}
 	if err != nil {
-		return 0, false, fmt.Errorf("node: keys past their expiry cannot be found, so this node stops: %w", err)
+		return s, fmt.Errorf("node: keys past their expiry cannot be found, so this node stops: %w", err)
 	}
 	ev := replica.Expire{Partition: p, Mark: mark, Next: next}
 	for _, x := range due {
 		ev.Keys = append(ev.Keys, replica.Expiring{Key: x.Key, Millis: x.Millis})
 	}
 	if primary && len(due) > 0 {
-		e.expiryDelay.Observe(float64(before-due[0].Millis) / 1000)
+		s.delay = time.Duration(before-due[0].Millis) * time.Millisecond
+		e.expiryDelay.Observe(s.delay.Seconds())
 	}
 	e.step(&ev)
-	return len(due), more, nil
+	s.found = len(due)
+	return s, nil
 }
 
 // countExpired counts the keys of users whose expiry this node has applied as their primary.
