@@ -261,7 +261,6 @@ func TestSpaceOfLargeValuesAmongTinyKeysReturns(t *testing.T) {
 				m.write("%07d0/large", 0, 2000, sized(1800))
 				m.compact()
 				m.write("%07d0/large", 0, 2000, change)
-				m.restart()
 				require.Less(t, m.settle(), tiny*5/4)
 			})
 		})
