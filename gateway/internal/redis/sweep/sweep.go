@@ -51,7 +51,7 @@ const (
 	mostRest = 20 // times the duration of the last search
 	// A search examines one more tree at a time for each deadOfWorker in its backlog. So its share of the cluster grows
 	// until it keeps up with the clients.
-	leastWorkers, mostWorkers, deadOfWorker = 2, 512, 32
+	leastWorkers, mostWorkers, deadOfWorker = 4, 512, 8
 	// mostLarge bounds the large trees among those, because each has hundreds of deletes in progress.
 	mostLarge = 16
 	// shuffled is how many anchors a search holds, to examine them in a random order.
