@@ -203,7 +203,7 @@ func (r *reclaimer) planSweep(ctx context.Context, c *chore) (ranges []keyspan.S
 // estimate returns the bytes that a sweep would free. A sample misses a few deleted keys among many others. So a low
 // disk, which needs their space too, also believes Pebble's estimate.
 func (r *reclaimer) estimate(ctx context.Context, levels [][]pebble.SSTableInfo) (garbage int64) {
-	tables, rest := slices.Concat(levels...), time.Duration(sampleRest)
+	tables, rest := slices.Concat(levels...), sampleRest
 	all := bytesOfTables(tables)
 	if len(tables) == len(levels[lowestLevel]) || all < reclaimLeast {
 		return 0
@@ -220,7 +220,7 @@ func (r *reclaimer) estimate(ctx context.Context, levels [][]pebble.SSTableInfo)
 		return garbage
 	}
 	sampled, err := r.store.sampleGarbage(ctx, tables)
-	r.sampleAt = time.Now().Add(rest * time.Since(began))
+	r.sampleAt = time.Now().Add(time.Duration(rest) * time.Since(began))
 	if err != nil && ctx.Err() == nil {
 		r.sweepIn(reclaimAgain)
 		if compacted := diskio.IsGone(err); !compacted {
