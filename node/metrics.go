@@ -3,6 +3,7 @@ package node
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kringdb/kring/node/internal/backlog"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -67,6 +68,7 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 	}, n.gauges()...)
 	collectors = append(collectors, n.checker.Gauges()...)
 	collectors = append(collectors, n.diskReads.collectors()...)
+	collectors = append(collectors, backlog.Gauges(n.cfg.Store)...)
 	m.registry = registry
 	for _, c := range collectors {
 		if err := registry.Register(c); err != nil {

@@ -210,7 +210,7 @@ func (s *answerSweeper) find(from []byte, below uint64) (expired []expiredAnswer
 	if err := firstError(iter.Error(), iter.Close()); err != nil {
 		return nil, nil, diskio.DataError(err)
 	}
-	return expired, next, d.lookups.each(len(expired), func(i int) error {
+	return expired, next, d.reads.Each(len(expired), func(i int) error {
 		a, ok, err := d.answer(id, expired[i].idempotencyKey())
 		expired[i].current = ok && a.Millis == answerTimeOf(expired[i].record)
 		return err

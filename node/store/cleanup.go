@@ -1,60 +1,11 @@
 package store
 
 import (
-	"sync/atomic"
-
-	"golang.org/x/sync/errgroup"
-
 	"github.com/kringdb/kring/node/internal/backlog"
 	"github.com/kringdb/kring/ring"
 )
 
 // This file has what all cleanups share. docs/internals/cleanup.md lists them.
-
-// cleanupLookups is how many lookups the cleanups of a store run at once, besides one for each caller. A lookup in cold
-// data takes milliseconds, and a disk serves many at a time.
-const cleanupLookups = 16
-
-// lookups has a token for each goroutine that helps a cleanup with its lookups.
-type lookups chan struct{}
-
-// each calls lookup concurrently for the numbers below count, and returns the first error. It never waits for a token.
-func (l lookups) each(count int, lookup func(i int) error) error {
-	var next atomic.Int64
-	var helpers errgroup.Group
-	var work func() error
-	work = func() error {
-		// Each worker starts at most one more. So lookups that do not wait are done before many goroutines run.
-		for helped := false; ; {
-			i := int(next.Add(1)) - 1
-			if i >= count {
-				return nil
-			}
-			if !helped && i+1 < count {
-				helped = l.start(&helpers, work)
-			}
-			if err := lookup(i); err != nil {
-				next.Store(int64(count))
-				return err
-			}
-		}
-	}
-	return firstError(work(), helpers.Wait())
-}
-
-// start starts work if a token is free.
-func (l lookups) start(group *errgroup.Group, work func() error) bool {
-	select {
-	case l <- struct{}{}:
-		group.Go(func() error {
-			defer func() { <-l }()
-			return work()
-		})
-		return true
-	default:
-		return false
-	}
-}
 
 // partitionIDs returns the partitions of which the store has a copy.
 func (d *disk) partitionIDs() (ids []ring.PartitionID) {

@@ -75,7 +75,6 @@ type disk struct {
 	collector collector
 	pruner    pruner
 	answers   answerSweeper
-	lookups   lookups
 	indexer   indexer
 	ingester  ingester
 	files     valueFiles
@@ -180,7 +179,6 @@ func newDisk(dir string, options Options) *disk {
 	d.reclaimer.wait = halfToWhole(2 * d.options.ReclaimAfter)
 	d.pruner = pruner{disk: d, worker: newWorker()}
 	d.answers = answerSweeper{disk: d, worker: newWorker(), partitions: make(map[ring.PartitionID]*answerIndex)}
-	d.lookups = make(lookups, cleanupLookups)
 	d.files.init(d.options.FS, d.logDir(), d.dataDir())
 	d.ingester.ingest = d.ingestTables
 	d.sizes.init()

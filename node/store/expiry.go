@@ -145,7 +145,7 @@ func (s *expirySearch) run(d *disk, id ring.PartitionID, before uint64, limit in
 	for some := range slices.Chunk(records, max(limit, 1)) {
 		current := make([]bool, len(some))
 		if len(s.due) < limit {
-			err = d.lookups.each(len(some), func(i int) error {
+			err = d.reads.Each(len(some), func(i int) error {
 				e := decodeExpiry(some[i])
 				v, _, ok, err := d.lookup(id, e.Key, false)
 				current[i] = ok && v.Attributes.ExpiresMillis == e.Millis

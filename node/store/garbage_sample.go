@@ -42,7 +42,7 @@ func (d *disk) sampleGarbage(ctx context.Context, tables []pebble.SSTableInfo) (
 			return 0, err
 		}
 		shares := make([]float64, len(sample))
-		err = d.lookups.each(len(sample), func(i int) (err error) {
+		err = d.reads.Each(len(sample), func(i int) (err error) {
 			shares[i], err = d.deadShare(sample[i])
 			return err
 		})

@@ -47,7 +47,7 @@ func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at p
 // change such records: the flush of staged data, and the deletion of a generation.
 func (d *disk) swapPointers(swaps []swap, files []uint64) error {
 	// The first comparison brings the blocks into memory, so that the one with the locks does not wait for the disk.
-	err := d.lookups.each(len(swaps), func(i int) error {
+	err := d.reads.Each(len(swaps), func(i int) error {
 		_, err := d.unchanged(&swaps[i])
 		return err
 	})

@@ -32,6 +32,8 @@ const (
 	pruneBytes = 4 << 20
 	// pruneAtOnce is how many records it compares while flushes and listings may wait. That takes about a millisecond.
 	pruneAtOnce = 512
+	// pruneParts of those are read concurrently on a cold disk.
+	pruneParts = 16
 	// After its work, the pruner rests for that time, multiplied by the live records for each stale one. So it keeps up with
 	// any rate of renewals. pruneMostRest limits the factor: a search that finds nothing takes 2% of a core.
 	pruneMostRest = 50
@@ -141,10 +143,10 @@ func (d *disk) pruneRecords(id ring.PartitionID, x *expiryIndex, records [][]byt
 	defer d.open.RUnlock()
 	d.staged.flushing.Lock()
 	defer d.staged.flushing.Unlock()
-	parts := slices.Collect(slices.Chunk(records, pruneAtOnce/cleanupLookups))
+	parts := slices.Collect(slices.Chunk(records, pruneAtOnce/pruneParts))
 	found := make([][][]byte, len(parts))
 	err := d.readUnlocked(x, func(expiryIndex) error {
-		return d.lookups.each(len(parts), func(i int) (err error) {
+		return d.reads.Each(len(parts), func(i int) (err error) {
 			found[i], err = d.findStale(appendPrefix(nil, spaceData, id, x.generation), parts[i])
 			return err
 		})

@@ -7,9 +7,9 @@ import (
 	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/ring"
 )
@@ -31,7 +31,7 @@ type scan struct {
 	disk    *disk
 	effort  *effort
 	files   uint64 // its view of the value files
-	iter    *pebble.Iterator
+	iter    *gaps.Iter
 	sources []scanSource
 
 	chunk, share int        // keys and bytes that are read of a partition at a time

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/node/store/internal/diskio"
+	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
 	"github.com/kringdb/kring/ring"
@@ -45,7 +46,7 @@ func (s *scan) open(find func() rangeindex.Listing) error {
 		return nil
 	}
 	s.files = d.files.beginView()
-	iter, err := d.excisions.NewIter(d.db, nil) // each sets the bounds
+	iter, err := d.gaps.NewIter(d.db, &d.excisions, s.prefixes) // each sets the bounds
 	d.staged.mu.RUnlock()
 	if err != nil {
 		d.files.endView(s.files)
@@ -56,6 +57,15 @@ func (s *scan) open(find func() rangeindex.Listing) error {
 		s.bound(&s.sources[i], l.Range)
 	}
 	return nil
+}
+
+// prefixes yields the prefix of each source's keys.
+func (s *scan) prefixes(yield func(gaps.Prefix) bool) {
+	for i := range s.sources {
+		if src := &s.sources[i]; !yield(gapPrefix(src.partition, src.generation)) {
+			return
+		}
+	}
 }
 
 // prepare does what must not happen under the lock of the staged data: a pause before many seeks, and flushes.
