@@ -281,6 +281,7 @@ type BackupPositions struct {
 	HeldMicros    uint64                 `protobuf:"varint,4,opt,name=held_micros,json=heldMicros,proto3" json:"held_micros,omitempty"`            // how long writes were held
 	ReadOnlyFence uint64                 `protobuf:"varint,5,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // from a gateway: the number of the fence, if the cluster was read-only before the call; 0: it was not
 	Standby       *StandbyCut            `protobuf:"bytes,6,opt,name=standby,proto3" json:"standby,omitempty"`                                     // from a gateway, for exact positions; absent: the cluster is no standby
+	Disks         []*DiskHistory         `protobuf:"bytes,7,rep,name=disks,proto3" json:"disks,omitempty"`                                         // of the nodes that have answered; older nodes and gateways send none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -353,6 +354,13 @@ func (x *BackupPositions) GetReadOnlyFence() uint64 {
 func (x *BackupPositions) GetStandby() *StandbyCut {
 	if x != nil {
 		return x.Standby
+	}
+	return nil
+}
+
+func (x *BackupPositions) GetDisks() []*DiskHistory {
+	if x != nil {
+		return x.Disks
 	}
 	return nil
 }
@@ -1384,6 +1392,7 @@ type BackupNotes struct {
 	ClusterId        string                 `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`                         // from a gateway
 	StreamUnixMillis int64                  `protobuf:"varint,4,opt,name=stream_unix_millis,json=streamUnixMillis,proto3" json:"stream_unix_millis,omitempty"` // the newest moment that all streams have saved; 0: no stream is expected
 	Streams          []*StreamNote          `protobuf:"bytes,5,rep,name=streams,proto3" json:"streams,omitempty"`                                              // from cluster level 9 on; empty unless a stream has named its target
+	Losses           []*LossNote            `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`                                                // from cluster level 12 on
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1449,6 +1458,13 @@ func (x *BackupNotes) GetStreamUnixMillis() int64 {
 func (x *BackupNotes) GetStreams() []*StreamNote {
 	if x != nil {
 		return x.Streams
+	}
+	return nil
+}
+
+func (x *BackupNotes) GetLosses() []*LossNote {
+	if x != nil {
+		return x.Losses
 	}
 	return nil
 }
@@ -1679,6 +1695,7 @@ type NoteBackupRequest struct {
 	StreamTarget  *StreamTarget `protobuf:"bytes,6,opt,name=stream_target,json=streamTarget,proto3" json:"stream_target,omitempty"`       // of the stream; ignored below cluster level 9
 	ReadOnlyFence uint64        `protobuf:"varint,7,opt,name=read_only_fence,json=readOnlyFence,proto3" json:"read_only_fence,omitempty"` // as in StreamNote; ignored below cluster level 9
 	NewestLevel   uint32        `protobuf:"varint,8,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`         // that the stream supports; 0: at most 10. Ignored below cluster level 11
+	Losses        *LossReport   `protobuf:"bytes,9,opt,name=losses,proto3" json:"losses,omitempty"`                                       // ignored below cluster level 12
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1767,6 +1784,13 @@ func (x *NoteBackupRequest) GetNewestLevel() uint32 {
 		return x.NewestLevel
 	}
 	return 0
+}
+
+func (x *NoteBackupRequest) GetLosses() *LossReport {
+	if x != nil {
+		return x.Losses
+	}
+	return nil
 }
 
 // RaiseVersionsRequest skips a partition that has another epoch, or joiners.
@@ -1963,6 +1987,267 @@ func (*ApplyChangesResponse) Descriptor() ([]byte, []int) {
 	return file_kring_v1_backup_proto_rawDescGZIP(), []int{28}
 }
 
+// DiskHistory says how far the log of one data directory has come, and from which earlier states it continues.
+type DiskHistory struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	StoreId uint64                 `protobuf:"fixed64,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
+	// The newest starts, oldest first. The last one is that of the running process. A stream gets only that one.
+	Starts        []*DiskStart `protobuf:"bytes,2,rep,name=starts,proto3" json:"starts,omitempty"`
+	LogEnd        uint64       `protobuf:"varint,3,opt,name=log_end,json=logEnd,proto3" json:"log_end,omitempty"` // how far the log is durable; it rises also across starts
+	Copies        uint32       `protobuf:"varint,4,opt,name=copies,proto3" json:"copies,omitempty"`               // the size of the smallest in-sync set that includes this directory
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskHistory) Reset() {
+	*x = DiskHistory{}
+	mi := &file_kring_v1_backup_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskHistory) ProtoMessage() {}
+
+func (x *DiskHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskHistory.ProtoReflect.Descriptor instead.
+func (*DiskHistory) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *DiskHistory) GetStoreId() uint64 {
+	if x != nil {
+		return x.StoreId
+	}
+	return 0
+}
+
+func (x *DiskHistory) GetStarts() []*DiskStart {
+	if x != nil {
+		return x.Starts
+	}
+	return nil
+}
+
+func (x *DiskHistory) GetLogEnd() uint64 {
+	if x != nil {
+		return x.LogEnd
+	}
+	return 0
+}
+
+func (x *DiskHistory) GetCopies() uint32 {
+	if x != nil {
+		return x.Copies
+	}
+	return 0
+}
+
+type DiskStart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BootCount     uint64                 `protobuf:"varint,1,opt,name=boot_count,json=bootCount,proto3" json:"boot_count,omitempty"`
+	StartId       uint64                 `protobuf:"fixed64,2,opt,name=start_id,json=startId,proto3" json:"start_id,omitempty"` // as in Member
+	LogEnd        uint64                 `protobuf:"varint,3,opt,name=log_end,json=logEnd,proto3" json:"log_end,omitempty"`     // that this start has found
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskStart) Reset() {
+	*x = DiskStart{}
+	mi := &file_kring_v1_backup_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskStart) ProtoMessage() {}
+
+func (x *DiskStart) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskStart.ProtoReflect.Descriptor instead.
+func (*DiskStart) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *DiskStart) GetBootCount() uint64 {
+	if x != nil {
+		return x.BootCount
+	}
+	return 0
+}
+
+func (x *DiskStart) GetStartId() uint64 {
+	if x != nil {
+		return x.StartId
+	}
+	return 0
+}
+
+func (x *DiskStart) GetLogEnd() uint64 {
+	if x != nil {
+		return x.LogEnd
+	}
+	return 0
+}
+
+// LossNote is a loss that no operator has released.
+type LossNote struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Target           string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`                                                // that holds the moment; empty: no backup has followed this forced recovery yet
+	MomentUnixMillis int64                  `protobuf:"varint,2,opt,name=moment_unix_millis,json=momentUnixMillis,proto3" json:"moment_unix_millis,omitempty"` // the last moment before the loss; without a target, the time of the recovery
+	Floors           uint64                 `protobuf:"varint,3,opt,name=floors,proto3" json:"floors,omitempty"`                                               // without a target: the sum of all seq_floor after the recovery
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *LossNote) Reset() {
+	*x = LossNote{}
+	mi := &file_kring_v1_backup_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossNote) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossNote) ProtoMessage() {}
+
+func (x *LossNote) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossNote.ProtoReflect.Descriptor instead.
+func (*LossNote) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *LossNote) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *LossNote) GetMomentUnixMillis() int64 {
+	if x != nil {
+		return x.MomentUnixMillis
+	}
+	return 0
+}
+
+func (x *LossNote) GetFloors() uint64 {
+	if x != nil {
+		return x.Floors
+	}
+	return 0
+}
+
+// LossReport says what one target knows of losses.
+type LossReport struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Target             string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`                                                             // at most 256 bytes
+	HeldUnixMillis     []int64                `protobuf:"varint,2,rep,packed,name=held_unix_millis,json=heldUnixMillis,proto3" json:"held_unix_millis,omitempty"`             // all moments that it holds
+	ReleasedUnixMillis []int64                `protobuf:"varint,3,rep,packed,name=released_unix_millis,json=releasedUnixMillis,proto3" json:"released_unix_millis,omitempty"` // the newest released moments, whichever name the target had then
+	// The sum of all seq_floor when the target was compared with the cluster; 0: it was not compared.
+	ComparedFloors uint64 `protobuf:"varint,4,opt,name=compared_floors,json=comparedFloors,proto3" json:"compared_floors,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *LossReport) Reset() {
+	*x = LossReport{}
+	mi := &file_kring_v1_backup_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LossReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LossReport) ProtoMessage() {}
+
+func (x *LossReport) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_backup_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LossReport.ProtoReflect.Descriptor instead.
+func (*LossReport) Descriptor() ([]byte, []int) {
+	return file_kring_v1_backup_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *LossReport) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *LossReport) GetHeldUnixMillis() []int64 {
+	if x != nil {
+		return x.HeldUnixMillis
+	}
+	return nil
+}
+
+func (x *LossReport) GetReleasedUnixMillis() []int64 {
+	if x != nil {
+		return x.ReleasedUnixMillis
+	}
+	return nil
+}
+
+func (x *LossReport) GetComparedFloors() uint64 {
+	if x != nil {
+		return x.ComparedFloors
+	}
+	return 0
+}
+
 var File_kring_v1_backup_proto protoreflect.FileDescriptor
 
 const file_kring_v1_backup_proto_rawDesc = "" +
@@ -1978,7 +2263,7 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\x06stream\x18\x02 \x01(\bR\x06stream\"F\n" +
 	"\x16BackupPositionsRequest\x12\x14\n" +
 	"\x05exact\x18\x01 \x01(\bR\x05exact\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\bR\x06stream\"\x84\x02\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\"\xb1\x02\n" +
 	"\x0fBackupPositions\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1f\n" +
@@ -1990,7 +2275,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\vheld_micros\x18\x04 \x01(\x04R\n" +
 	"heldMicros\x12&\n" +
 	"\x0fread_only_fence\x18\x05 \x01(\x04R\rreadOnlyFence\x12.\n" +
-	"\astandby\x18\x06 \x01(\v2\x14.kring.v1.StandbyCutR\astandby\"]\n" +
+	"\astandby\x18\x06 \x01(\v2\x14.kring.v1.StandbyCutR\astandby\x12+\n" +
+	"\x05disks\x18\a \x03(\v2\x15.kring.v1.DiskHistoryR\x05disks\"]\n" +
 	"\n" +
 	"StandbyCut\x12,\n" +
 	"\x12source_unix_millis\x18\x01 \x01(\x03R\x10sourceUnixMillis\x12!\n" +
@@ -2077,14 +2363,15 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"M\n" +
 	"\x13RestoreKeysResponse\x12\x18\n" +
 	"\aexisted\x18\x01 \x01(\rR\aexisted\x12\x1c\n" +
-	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\xeb\x01\n" +
+	"\tpostponed\x18\x02 \x03(\rR\tpostponed\"\x97\x02\n" +
 	"\vBackupNotes\x12,\n" +
 	"\x12newest_unix_millis\x18\x01 \x01(\x03R\x10newestUnixMillis\x121\n" +
 	"\brestores\x18\x02 \x03(\v2\x15.kring.v1.RestoreNoteR\brestores\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12,\n" +
 	"\x12stream_unix_millis\x18\x04 \x01(\x03R\x10streamUnixMillis\x12.\n" +
-	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\"\xb3\x01\n" +
+	"\astreams\x18\x05 \x03(\v2\x14.kring.v1.StreamNoteR\astreams\x12*\n" +
+	"\x06losses\x18\x06 \x03(\v2\x12.kring.v1.LossNoteR\x06losses\"\xb3\x01\n" +
 	"\n" +
 	"StreamNote\x12.\n" +
 	"\x06target\x18\x01 \x01(\v2\x16.kring.v1.StreamTargetR\x06target\x12*\n" +
@@ -2103,7 +2390,7 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"partitions\x18\x05 \x01(\rR\n" +
 	"partitions\x12*\n" +
 	"\x11noted_unix_millis\x18\x06 \x01(\x03R\x0fnotedUnixMillis\x12\x1c\n" +
-	"\tinherited\x18\a \x01(\bR\tinherited\"\xe5\x02\n" +
+	"\tinherited\x18\a \x01(\bR\tinherited\"\x93\x03\n" +
 	"\x11NoteBackupRequest\x12,\n" +
 	"\x12backup_unix_millis\x18\x01 \x01(\x03R\x10backupUnixMillis\x12/\n" +
 	"\arestore\x18\x02 \x01(\v2\x15.kring.v1.RestoreNoteR\arestore\x12\x16\n" +
@@ -2112,7 +2399,8 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\rforget_stream\x18\x05 \x01(\bR\fforgetStream\x12;\n" +
 	"\rstream_target\x18\x06 \x01(\v2\x16.kring.v1.StreamTargetR\fstreamTarget\x12&\n" +
 	"\x0fread_only_fence\x18\a \x01(\x04R\rreadOnlyFence\x12!\n" +
-	"\fnewest_level\x18\b \x01(\rR\vnewestLevel\"\x85\x01\n" +
+	"\fnewest_level\x18\b \x01(\rR\vnewestLevel\x12,\n" +
+	"\x06losses\x18\t \x01(\v2\x14.kring.v1.LossReportR\x06losses\"\x85\x01\n" +
 	"\x14RaiseVersionsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x14\n" +
@@ -2126,7 +2414,27 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +
 	"\arecords\x18\x02 \x03(\v2\x16.kring.v1.BackupRecordR\arecords\x12\x14\n" +
 	"\x05fence\x18\x03 \x01(\x04R\x05fence\"\x16\n" +
-	"\x14ApplyChangesResponse2\xef\x02\n" +
+	"\x14ApplyChangesResponse\"\x86\x01\n" +
+	"\vDiskHistory\x12\x19\n" +
+	"\bstore_id\x18\x01 \x01(\x06R\astoreId\x12+\n" +
+	"\x06starts\x18\x02 \x03(\v2\x13.kring.v1.DiskStartR\x06starts\x12\x17\n" +
+	"\alog_end\x18\x03 \x01(\x04R\x06logEnd\x12\x16\n" +
+	"\x06copies\x18\x04 \x01(\rR\x06copies\"^\n" +
+	"\tDiskStart\x12\x1d\n" +
+	"\n" +
+	"boot_count\x18\x01 \x01(\x04R\tbootCount\x12\x19\n" +
+	"\bstart_id\x18\x02 \x01(\x06R\astartId\x12\x17\n" +
+	"\alog_end\x18\x03 \x01(\x04R\x06logEnd\"h\n" +
+	"\bLossNote\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\x12,\n" +
+	"\x12moment_unix_millis\x18\x02 \x01(\x03R\x10momentUnixMillis\x12\x16\n" +
+	"\x06floors\x18\x03 \x01(\x04R\x06floors\"\xa9\x01\n" +
+	"\n" +
+	"LossReport\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\x12(\n" +
+	"\x10held_unix_millis\x18\x02 \x03(\x03R\x0eheldUnixMillis\x120\n" +
+	"\x14released_unix_millis\x18\x03 \x03(\x03R\x12releasedUnixMillis\x12'\n" +
+	"\x0fcompared_floors\x18\x04 \x01(\x04R\x0ecomparedFloors2\xef\x02\n" +
 	"\rBackupService\x12G\n" +
 	"\n" +
 	"HoldWrites\x12\x1b.kring.v1.HoldWritesRequest\x1a\x1c.kring.v1.HoldWritesResponse\x12H\n" +
@@ -2152,7 +2460,7 @@ func file_kring_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_kring_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_kring_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_kring_v1_backup_proto_goTypes = []any{
 	(BackupRecord_Kind)(0),         // 0: kring.v1.BackupRecord.Kind
 	(*HoldWritesRequest)(nil),      // 1: kring.v1.HoldWritesRequest
@@ -2184,46 +2492,54 @@ var file_kring_v1_backup_proto_goTypes = []any{
 	(*RaiseVersionsResponse)(nil),  // 27: kring.v1.RaiseVersionsResponse
 	(*ApplyChangesRequest)(nil),    // 28: kring.v1.ApplyChangesRequest
 	(*ApplyChangesResponse)(nil),   // 29: kring.v1.ApplyChangesResponse
-	(*Attributes)(nil),             // 30: kring.v1.Attributes
+	(*DiskHistory)(nil),            // 30: kring.v1.DiskHistory
+	(*DiskStart)(nil),              // 31: kring.v1.DiskStart
+	(*LossNote)(nil),               // 32: kring.v1.LossNote
+	(*LossReport)(nil),             // 33: kring.v1.LossReport
+	(*Attributes)(nil),             // 34: kring.v1.Attributes
 }
 var file_kring_v1_backup_proto_depIdxs = []int32{
 	7,  // 0: kring.v1.BackupPositions.partitions:type_name -> kring.v1.BackupPosition
 	6,  // 1: kring.v1.BackupPositions.standby:type_name -> kring.v1.StandbyCut
-	8,  // 2: kring.v1.ReadPageRequest.mark:type_name -> kring.v1.BackupMark
-	7,  // 3: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
-	8,  // 4: kring.v1.ReadPageResponse.mark:type_name -> kring.v1.BackupMark
-	12, // 5: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
-	14, // 6: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
-	16, // 7: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
-	30, // 8: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
-	0,  // 9: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
-	16, // 10: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
-	24, // 11: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
-	22, // 12: kring.v1.BackupNotes.streams:type_name -> kring.v1.StreamNote
-	23, // 13: kring.v1.StreamNote.target:type_name -> kring.v1.StreamTarget
-	24, // 14: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
-	23, // 15: kring.v1.NoteBackupRequest.stream_target:type_name -> kring.v1.StreamTarget
-	7,  // 16: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
-	16, // 17: kring.v1.ApplyChangesRequest.records:type_name -> kring.v1.BackupRecord
-	1,  // 18: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
-	3,  // 19: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
-	9,  // 20: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
-	11, // 21: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
-	17, // 22: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
-	25, // 23: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
-	26, // 24: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
-	2,  // 25: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
-	5,  // 26: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
-	10, // 27: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
-	13, // 28: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
-	18, // 29: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
-	21, // 30: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
-	27, // 31: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
-	25, // [25:32] is the sub-list for method output_type
-	18, // [18:25] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	30, // 2: kring.v1.BackupPositions.disks:type_name -> kring.v1.DiskHistory
+	8,  // 3: kring.v1.ReadPageRequest.mark:type_name -> kring.v1.BackupMark
+	7,  // 4: kring.v1.ReadPageResponse.position:type_name -> kring.v1.BackupPosition
+	8,  // 5: kring.v1.ReadPageResponse.mark:type_name -> kring.v1.BackupMark
+	12, // 6: kring.v1.ReadLogsRequest.ranges:type_name -> kring.v1.LogRange
+	14, // 7: kring.v1.LogPages.pages:type_name -> kring.v1.LogPage
+	16, // 8: kring.v1.BackupRecords.records:type_name -> kring.v1.BackupRecord
+	34, // 9: kring.v1.BackupRecord.attributes:type_name -> kring.v1.Attributes
+	0,  // 10: kring.v1.BackupRecord.kind:type_name -> kring.v1.BackupRecord.Kind
+	16, // 11: kring.v1.RestoreKeysRequest.records:type_name -> kring.v1.BackupRecord
+	24, // 12: kring.v1.BackupNotes.restores:type_name -> kring.v1.RestoreNote
+	22, // 13: kring.v1.BackupNotes.streams:type_name -> kring.v1.StreamNote
+	32, // 14: kring.v1.BackupNotes.losses:type_name -> kring.v1.LossNote
+	23, // 15: kring.v1.StreamNote.target:type_name -> kring.v1.StreamTarget
+	24, // 16: kring.v1.NoteBackupRequest.restore:type_name -> kring.v1.RestoreNote
+	23, // 17: kring.v1.NoteBackupRequest.stream_target:type_name -> kring.v1.StreamTarget
+	33, // 18: kring.v1.NoteBackupRequest.losses:type_name -> kring.v1.LossReport
+	7,  // 19: kring.v1.RaiseVersionsRequest.partitions:type_name -> kring.v1.BackupPosition
+	16, // 20: kring.v1.ApplyChangesRequest.records:type_name -> kring.v1.BackupRecord
+	31, // 21: kring.v1.DiskHistory.starts:type_name -> kring.v1.DiskStart
+	1,  // 22: kring.v1.BackupService.HoldWrites:input_type -> kring.v1.HoldWritesRequest
+	3,  // 23: kring.v1.BackupService.GetPositions:input_type -> kring.v1.GetPositionsRequest
+	9,  // 24: kring.v1.BackupService.ReadPage:input_type -> kring.v1.ReadPageRequest
+	11, // 25: kring.v1.BackupService.ReadLogs:input_type -> kring.v1.ReadLogsRequest
+	17, // 26: kring.v1.BackupService.ReserveBytes:input_type -> kring.v1.ReserveBytesRequest
+	25, // 27: kring.v1.BackupControlService.NoteBackup:input_type -> kring.v1.NoteBackupRequest
+	26, // 28: kring.v1.BackupControlService.RaiseVersions:input_type -> kring.v1.RaiseVersionsRequest
+	2,  // 29: kring.v1.BackupService.HoldWrites:output_type -> kring.v1.HoldWritesResponse
+	5,  // 30: kring.v1.BackupService.GetPositions:output_type -> kring.v1.BackupPositions
+	10, // 31: kring.v1.BackupService.ReadPage:output_type -> kring.v1.ReadPageResponse
+	13, // 32: kring.v1.BackupService.ReadLogs:output_type -> kring.v1.LogPages
+	18, // 33: kring.v1.BackupService.ReserveBytes:output_type -> kring.v1.ReserveBytesResponse
+	21, // 34: kring.v1.BackupControlService.NoteBackup:output_type -> kring.v1.BackupNotes
+	27, // 35: kring.v1.BackupControlService.RaiseVersions:output_type -> kring.v1.RaiseVersionsResponse
+	29, // [29:36] is the sub-list for method output_type
+	22, // [22:29] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_backup_proto_init() }
@@ -2238,7 +2554,7 @@ func file_kring_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_backup_proto_rawDesc), len(file_kring_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   29,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -133,9 +133,10 @@ type RegisterRequest struct {
 	// Random IDs of the node's earlier starts: the last one that it knows to be accepted (Member.start_id), and all
 	// since. A data directory that was copied or set back does not know the newest accepted start. It is refused for
 	// that.
-	StartsBefore  []uint64 `protobuf:"fixed64,4,rep,packed,name=starts_before,json=startsBefore,proto3" json:"starts_before,omitempty"`
-	NewestLevel   uint32   `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`    // the highest cluster level that the node supports; members of the first release send none: 0
-	OnlyReplaces  bool     `protobuf:"varint,40,opt,name=only_replaces,json=onlyReplaces,proto3" json:"only_replaces,omitempty"` // the node has emptied a damaged store automatically, so it must not join as a new member
+	StartsBefore  []uint64  `protobuf:"fixed64,4,rep,packed,name=starts_before,json=startsBefore,proto3" json:"starts_before,omitempty"`
+	NewestLevel   uint32    `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`    // the highest cluster level that the node supports; members of the first release send none: 0
+	OnlyReplaces  bool      `protobuf:"varint,40,opt,name=only_replaces,json=onlyReplaces,proto3" json:"only_replaces,omitempty"` // the node has emptied a damaged store automatically, so it must not join as a new member
+	Decision      *Decision `protobuf:"bytes,41,opt,name=decision,proto3" json:"decision,omitempty"`                              // as in HeartbeatRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -210,6 +211,13 @@ func (x *RegisterRequest) GetOnlyReplaces() bool {
 		return x.OnlyReplaces
 	}
 	return false
+}
+
+func (x *RegisterRequest) GetDecision() *Decision {
+	if x != nil {
+		return x.Decision
+	}
+	return nil
 }
 
 type RegisterResponse struct {
@@ -307,6 +315,8 @@ type HeartbeatRequest struct {
 	CopySizes       *CopySizes `protobuf:"bytes,90,opt,name=copy_sizes,json=copySizes,proto3" json:"copy_sizes,omitempty"`                      // nodes; absent: the node cannot measure its copies
 	Standbys        []*Standby `protobuf:"bytes,100,rep,name=standbys,proto3" json:"standbys,omitempty"`                                        // nodes, as primaries
 	NearReads       *NearReads `protobuf:"bytes,104,opt,name=near_reads,json=nearReads,proto3" json:"near_reads,omitempty"`                     // gateways that have a zone
+	Decision        *Decision  `protobuf:"bytes,105,opt,name=decision,proto3" json:"decision,omitempty"`                                        // nodes: the newest one that any answer has named, also before this start
+	Fence           *Fence     `protobuf:"bytes,106,opt,name=fence,proto3" json:"fence,omitempty"`                                              // nodes: the one that they obey
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -572,6 +582,20 @@ func (x *HeartbeatRequest) GetNearReads() *NearReads {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetDecision() *Decision {
+	if x != nil {
+		return x.Decision
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
+	}
+	return nil
+}
+
 // NearReads says where a gateway's reads of single keys were answered in the last seconds.
 type NearReads struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -692,8 +716,10 @@ type CopySizes struct {
 	Loads            []uint64    `protobuf:"varint,7,rep,packed,name=loads,proto3" json:"loads,omitempty"`                                               // those requests, as Balance counts them, without near reads
 	NearPartitions   []uint32    `protobuf:"varint,80,rep,packed,name=near_partitions,json=nearPartitions,proto3" json:"near_partitions,omitempty"`      // the same for near reads, which no handover moves
 	NearLoads        []uint64    `protobuf:"varint,81,rep,packed,name=near_loads,json=nearLoads,proto3" json:"near_loads,omitempty"`
-	BusiestKeys      []*HeavyKey `protobuf:"bytes,8,rep,name=busiest_keys,json=busiestKeys,proto3" json:"busiest_keys,omitempty"` // of its busiest partitions
-	LargestKeys      []*HeavyKey `protobuf:"bytes,9,rep,name=largest_keys,json=largestKeys,proto3" json:"largest_keys,omitempty"` // of its largest partition, if that stands out
+	BusiestKeys      []*HeavyKey `protobuf:"bytes,8,rep,name=busiest_keys,json=busiestKeys,proto3" json:"busiest_keys,omitempty"`    // of its busiest partitions
+	LargestKeys      []*HeavyKey `protobuf:"bytes,9,rep,name=largest_keys,json=largestKeys,proto3" json:"largest_keys,omitempty"`    // of its largest partition, if that stands out
+	WholeLogs        []uint32    `protobuf:"varint,82,rep,packed,name=whole_logs,json=wholeLogs,proto3" json:"whole_logs,omitempty"` // partitions of which the node is the primary, and can send a new copy from the log
+	ShortLogs        []uint32    `protobuf:"varint,83,rep,packed,name=short_logs,json=shortLogs,proto3" json:"short_logs,omitempty"` // those of them for which it does that also beside clients
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -801,6 +827,20 @@ func (x *CopySizes) GetBusiestKeys() []*HeavyKey {
 func (x *CopySizes) GetLargestKeys() []*HeavyKey {
 	if x != nil {
 		return x.LargestKeys
+	}
+	return nil
+}
+
+func (x *CopySizes) GetWholeLogs() []uint32 {
+	if x != nil {
+		return x.WholeLogs
+	}
+	return nil
+}
+
+func (x *CopySizes) GetShortLogs() []uint32 {
+	if x != nil {
+		return x.ShortLogs
 	}
 	return nil
 }
@@ -989,6 +1029,9 @@ type HeartbeatResponse struct {
 	Survey              uint64      `protobuf:"varint,90,opt,name=survey,proto3" json:"survey,omitempty"`                                                        // nodes: measure the copies, and report CopySizes with this number; 0: nothing is requested
 	SurveyIsRoutine     bool        `protobuf:"varint,91,opt,name=survey_is_routine,json=surveyIsRoutine,proto3" json:"survey_is_routine,omitempty"`             // no move depends on it, so the node may report older sizes of small partitions
 	Behind              []string    `protobuf:"bytes,100,rep,name=behind,proto3" json:"behind,omitempty"`                                                        // nodes: IDs of the nodes with a sidelined copy that is not known to follow the log closely
+	Decision            *Decision   `protobuf:"bytes,101,opt,name=decision,proto3" json:"decision,omitempty"`                                                    // nodes: the newest one; absent below cluster level 12, and with set_back
+	SetBack             bool        `protobuf:"varint,102,opt,name=set_back,json=setBack,proto3" json:"set_back,omitempty"`                                      // a node knows a decision that the coordinators lack
+	Fence               *Fence      `protobuf:"bytes,103,opt,name=fence,proto3" json:"fence,omitempty"`                                                          // with set_back: the latest one that a node obeys
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -1110,6 +1153,27 @@ func (x *HeartbeatResponse) GetSurveyIsRoutine() bool {
 func (x *HeartbeatResponse) GetBehind() []string {
 	if x != nil {
 		return x.Behind
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetDecision() *Decision {
+	if x != nil {
+		return x.Decision
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetSetBack() bool {
+	if x != nil {
+		return x.SetBack
+	}
+	return false
+}
+
+func (x *HeartbeatResponse) GetFence() *Fence {
+	if x != nil {
+		return x.Fence
 	}
 	return nil
 }
@@ -3117,7 +3181,7 @@ var File_kring_v1_coordinator_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
-	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xea\x01\n" +
+	"\x1akring/v1/coordinator.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/error.proto\x1a\x14kring/v1/fence.proto\x1a\x15kring/v1/health.proto\x1a\x16kring/v1/history.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\x9a\x02\n" +
 	"\x0fRegisterRequest\x12(\n" +
 	"\x06member\x18\x01 \x01(\v2\x10.kring.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
@@ -3125,12 +3189,12 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\fgateway_http\x18\x03 \x01(\tR\vgatewayHttp\x12#\n" +
 	"\rstarts_before\x18\x04 \x03(\x06R\fstartsBefore\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12#\n" +
-	"\ronly_replaces\x18( \x01(\bR\fonlyReplaces\"V\n" +
+	"\ronly_replaces\x18( \x01(\bR\fonlyReplaces\x12.\n" +
+	"\bdecision\x18) \x01(\v2\x12.kring.v1.DecisionR\bdecision\"V\n" +
 	"\x10RegisterResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12#\n" +
-	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\xbd\n" +
-	"\n" +
+	"\rtable_version\x18\x02 \x01(\x04R\ftableVersion\"\x94\v\n" +
 	"\x10HeartbeatRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -3173,7 +3237,9 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"copy_sizes\x18Z \x01(\v2\x13.kring.v1.CopySizesR\tcopySizes\x12-\n" +
 	"\bstandbys\x18d \x03(\v2\x11.kring.v1.StandbyR\bstandbys\x122\n" +
 	"\n" +
-	"near_reads\x18h \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\"\x9b\x01\n" +
+	"near_reads\x18h \x01(\v2\x13.kring.v1.NearReadsR\tnearReads\x12.\n" +
+	"\bdecision\x18i \x01(\v2\x12.kring.v1.DecisionR\bdecision\x12%\n" +
+	"\x05fence\x18j \x01(\v2\x0f.kring.v1.FenceR\x05fence\"\x9b\x01\n" +
 	"\tNearReads\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12=\n" +
 	"\boutcomes\x18\x02 \x03(\v2!.kring.v1.NearReads.OutcomesEntryR\boutcomes\x1a;\n" +
@@ -3184,7 +3250,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1e\n" +
 	"\n" +
 	"partitions\x18\x02 \x03(\rR\n" +
-	"partitions\"\xa2\x03\n" +
+	"partitions\"\xe0\x03\n" +
 	"\tCopySizes\x12\x16\n" +
 	"\x06survey\x18\x01 \x01(\x04R\x06survey\x12\x1e\n" +
 	"\n" +
@@ -3199,7 +3265,11 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\n" +
 	"near_loads\x18Q \x03(\x04R\tnearLoads\x125\n" +
 	"\fbusiest_keys\x18\b \x03(\v2\x12.kring.v1.HeavyKeyR\vbusiestKeys\x125\n" +
-	"\flargest_keys\x18\t \x03(\v2\x12.kring.v1.HeavyKeyR\vlargestKeys\"\xd8\x04\n" +
+	"\flargest_keys\x18\t \x03(\v2\x12.kring.v1.HeavyKeyR\vlargestKeys\x12\x1d\n" +
+	"\n" +
+	"whole_logs\x18R \x03(\rR\twholeLogs\x12\x1d\n" +
+	"\n" +
+	"short_logs\x18S \x03(\rR\tshortLogs\"\xd8\x04\n" +
 	"\x04Load\x12(\n" +
 	"\x10reads_per_second\x18\x01 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
 	"\x11writes_per_second\x18\x02 \x01(\x01R\x0fwritesPerSecond\x12\"\n" +
@@ -3219,7 +3289,7 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"p99_micros\x18\r \x01(\x04R\tp99Micros\x12.\n" +
 	"\x13checked_unix_millis\x18\x14 \x01(\x03R\x11checkedUnixMillis\x12\x1a\n" +
 	"\bchecking\x18\x15 \x01(\bR\bchecking\x12!\n" +
-	"\fexpired_keys\x18\x1e \x01(\x04R\vexpiredKeys\"\x9b\x04\n" +
+	"\fexpired_keys\x18\x1e \x01(\x04R\vexpiredKeys\"\x8d\x05\n" +
 	"\x11HeartbeatResponse\x12#\n" +
 	"\rtable_version\x18\x01 \x01(\x04R\ftableVersion\x12\x1b\n" +
 	"\tleader_id\x18\x02 \x01(\tR\bleaderId\x12\x1d\n" +
@@ -3234,7 +3304,10 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\x06access\x182 \x01(\v2\x14.kring.v1.AccessListR\x06access\x12\x16\n" +
 	"\x06survey\x18Z \x01(\x04R\x06survey\x12*\n" +
 	"\x11survey_is_routine\x18[ \x01(\bR\x0fsurveyIsRoutine\x12\x16\n" +
-	"\x06behind\x18d \x03(\tR\x06behind\"\x8a\x01\n" +
+	"\x06behind\x18d \x03(\tR\x06behind\x12.\n" +
+	"\bdecision\x18e \x01(\v2\x12.kring.v1.DecisionR\bdecision\x12\x19\n" +
+	"\bset_back\x18f \x01(\bR\asetBack\x12%\n" +
+	"\x05fence\x18g \x01(\v2\x0f.kring.v1.FenceR\x05fence\"\x8a\x01\n" +
 	"\x06Clocks\x12\x1b\n" +
 	"\twall_from\x18\x01 \x01(\x03R\bwallFrom\x12\x17\n" +
 	"\awall_to\x18\x02 \x01(\x03R\x06wallTo\x12\x1b\n" +
@@ -3478,105 +3551,112 @@ var file_kring_v1_coordinator_proto_goTypes = []any{
 	(*RecoverPartitionsRequest_Item)(nil),     // 37: kring.v1.RecoverPartitionsRequest.Item
 	(*RecoverPartitionsResponse_Result)(nil),  // 38: kring.v1.RecoverPartitionsResponse.Result
 	(*Member)(nil),                            // 39: kring.v1.Member
-	(*TransferProgress)(nil),                  // 40: kring.v1.TransferProgress
-	(*LatencyCounts)(nil),                     // 41: kring.v1.LatencyCounts
-	(*MoveAccount)(nil),                       // 42: kring.v1.MoveAccount
-	(*Concern)(nil),                           // 43: kring.v1.Concern
-	(*Stall)(nil),                             // 44: kring.v1.Stall
-	(*Delays)(nil),                            // 45: kring.v1.Delays
-	(*HeavyKey)(nil),                          // 46: kring.v1.HeavyKey
-	(*AccessList)(nil),                        // 47: kring.v1.AccessList
-	(*Replica)(nil),                           // 48: kring.v1.Replica
-	(*Partition)(nil),                         // 49: kring.v1.Partition
-	(*Settings)(nil),                          // 50: kring.v1.Settings
-	(*BackupNotes)(nil),                       // 51: kring.v1.BackupNotes
-	(*Wait)(nil),                              // 52: kring.v1.Wait
-	(*Sidelining)(nil),                        // 53: kring.v1.Sidelining
-	(*Balance)(nil),                           // 54: kring.v1.Balance
-	(*StandbyNote)(nil),                       // 55: kring.v1.StandbyNote
-	(ErrorCode)(0),                            // 56: kring.v1.ErrorCode
-	(*WatchRingResponse)(nil),                 // 57: kring.v1.WatchRingResponse
+	(*Decision)(nil),                          // 40: kring.v1.Decision
+	(*TransferProgress)(nil),                  // 41: kring.v1.TransferProgress
+	(*LatencyCounts)(nil),                     // 42: kring.v1.LatencyCounts
+	(*MoveAccount)(nil),                       // 43: kring.v1.MoveAccount
+	(*Concern)(nil),                           // 44: kring.v1.Concern
+	(*Stall)(nil),                             // 45: kring.v1.Stall
+	(*Delays)(nil),                            // 46: kring.v1.Delays
+	(*Fence)(nil),                             // 47: kring.v1.Fence
+	(*HeavyKey)(nil),                          // 48: kring.v1.HeavyKey
+	(*AccessList)(nil),                        // 49: kring.v1.AccessList
+	(*Replica)(nil),                           // 50: kring.v1.Replica
+	(*Partition)(nil),                         // 51: kring.v1.Partition
+	(*Settings)(nil),                          // 52: kring.v1.Settings
+	(*BackupNotes)(nil),                       // 53: kring.v1.BackupNotes
+	(*Wait)(nil),                              // 54: kring.v1.Wait
+	(*Sidelining)(nil),                        // 55: kring.v1.Sidelining
+	(*Balance)(nil),                           // 56: kring.v1.Balance
+	(*StandbyNote)(nil),                       // 57: kring.v1.StandbyNote
+	(ErrorCode)(0),                            // 58: kring.v1.ErrorCode
+	(*WatchRingResponse)(nil),                 // 59: kring.v1.WatchRingResponse
 }
 var file_kring_v1_coordinator_proto_depIdxs = []int32{
 	39, // 0: kring.v1.RegisterRequest.member:type_name -> kring.v1.Member
-	0,  // 1: kring.v1.HeartbeatRequest.role:type_name -> kring.v1.HeartbeatRole
-	8,  // 2: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
-	40, // 3: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
-	41, // 4: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
-	12, // 5: kring.v1.HeartbeatRequest.move_times:type_name -> kring.v1.MoveTimes
-	42, // 6: kring.v1.HeartbeatRequest.move_accounts:type_name -> kring.v1.MoveAccount
-	43, // 7: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
-	44, // 8: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
-	45, // 9: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
-	7,  // 10: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
-	6,  // 11: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
-	5,  // 12: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
-	32, // 13: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
-	46, // 14: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
-	46, // 15: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
-	13, // 16: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
-	11, // 17: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
-	10, // 18: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
-	47, // 19: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
-	48, // 20: kring.v1.Handover.to:type_name -> kring.v1.Replica
-	49, // 21: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
-	39, // 22: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
-	50, // 23: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
-	22, // 24: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
-	23, // 25: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
-	24, // 26: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
-	25, // 27: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
-	19, // 28: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
-	33, // 29: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
-	34, // 30: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
-	51, // 31: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
-	43, // 32: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
-	52, // 33: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
-	53, // 34: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
-	54, // 35: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
-	55, // 36: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
-	19, // 37: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
-	39, // 38: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
-	8,  // 39: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
-	5,  // 40: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
-	1,  // 41: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
-	49, // 42: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
-	48, // 43: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
-	49, // 44: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
-	48, // 45: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
-	35, // 46: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
-	36, // 47: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
-	37, // 48: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
-	38, // 49: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
-	49, // 50: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
-	49, // 51: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	56, // 52: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	48, // 53: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
-	49, // 54: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
-	56, // 55: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
-	2,  // 56: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
-	4,  // 57: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
-	14, // 58: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
-	16, // 59: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
-	17, // 60: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
-	26, // 61: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
-	28, // 62: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
-	30, // 63: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
-	20, // 64: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
-	3,  // 65: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
-	9,  // 66: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
-	15, // 67: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
-	57, // 68: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
-	18, // 69: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
-	27, // 70: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
-	29, // 71: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
-	31, // 72: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
-	21, // 73: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
-	65, // [65:74] is the sub-list for method output_type
-	56, // [56:65] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	40, // 1: kring.v1.RegisterRequest.decision:type_name -> kring.v1.Decision
+	0,  // 2: kring.v1.HeartbeatRequest.role:type_name -> kring.v1.HeartbeatRole
+	8,  // 3: kring.v1.HeartbeatRequest.load:type_name -> kring.v1.Load
+	41, // 4: kring.v1.HeartbeatRequest.transfers:type_name -> kring.v1.TransferProgress
+	42, // 5: kring.v1.HeartbeatRequest.latency:type_name -> kring.v1.LatencyCounts
+	12, // 6: kring.v1.HeartbeatRequest.move_times:type_name -> kring.v1.MoveTimes
+	43, // 7: kring.v1.HeartbeatRequest.move_accounts:type_name -> kring.v1.MoveAccount
+	44, // 8: kring.v1.HeartbeatRequest.concerns:type_name -> kring.v1.Concern
+	45, // 9: kring.v1.HeartbeatRequest.stalls:type_name -> kring.v1.Stall
+	46, // 10: kring.v1.HeartbeatRequest.delays:type_name -> kring.v1.Delays
+	7,  // 11: kring.v1.HeartbeatRequest.copy_sizes:type_name -> kring.v1.CopySizes
+	6,  // 12: kring.v1.HeartbeatRequest.standbys:type_name -> kring.v1.Standby
+	5,  // 13: kring.v1.HeartbeatRequest.near_reads:type_name -> kring.v1.NearReads
+	40, // 14: kring.v1.HeartbeatRequest.decision:type_name -> kring.v1.Decision
+	47, // 15: kring.v1.HeartbeatRequest.fence:type_name -> kring.v1.Fence
+	32, // 16: kring.v1.NearReads.outcomes:type_name -> kring.v1.NearReads.OutcomesEntry
+	48, // 17: kring.v1.CopySizes.busiest_keys:type_name -> kring.v1.HeavyKey
+	48, // 18: kring.v1.CopySizes.largest_keys:type_name -> kring.v1.HeavyKey
+	13, // 19: kring.v1.HeartbeatResponse.handovers:type_name -> kring.v1.Handover
+	11, // 20: kring.v1.HeartbeatResponse.transfer_limits:type_name -> kring.v1.TransferLimits
+	10, // 21: kring.v1.HeartbeatResponse.clocks:type_name -> kring.v1.Clocks
+	49, // 22: kring.v1.HeartbeatResponse.access:type_name -> kring.v1.AccessList
+	40, // 23: kring.v1.HeartbeatResponse.decision:type_name -> kring.v1.Decision
+	47, // 24: kring.v1.HeartbeatResponse.fence:type_name -> kring.v1.Fence
+	50, // 25: kring.v1.Handover.to:type_name -> kring.v1.Replica
+	51, // 26: kring.v1.LocateResponse.partition:type_name -> kring.v1.Partition
+	39, // 27: kring.v1.LocateResponse.members:type_name -> kring.v1.Member
+	52, // 28: kring.v1.GetClusterResponse.settings:type_name -> kring.v1.Settings
+	22, // 29: kring.v1.GetClusterResponse.coordinators:type_name -> kring.v1.CoordinatorInfo
+	23, // 30: kring.v1.GetClusterResponse.nodes:type_name -> kring.v1.NodeInfo
+	24, // 31: kring.v1.GetClusterResponse.gateways:type_name -> kring.v1.GatewayInfo
+	25, // 32: kring.v1.GetClusterResponse.problems:type_name -> kring.v1.PartitionProblem
+	19, // 33: kring.v1.GetClusterResponse.level:type_name -> kring.v1.Level
+	33, // 34: kring.v1.GetClusterResponse.identities:type_name -> kring.v1.GetClusterResponse.MemberIdentity
+	34, // 35: kring.v1.GetClusterResponse.clashes:type_name -> kring.v1.GetClusterResponse.Clash
+	53, // 36: kring.v1.GetClusterResponse.backups:type_name -> kring.v1.BackupNotes
+	44, // 37: kring.v1.GetClusterResponse.concerns:type_name -> kring.v1.Concern
+	54, // 38: kring.v1.GetClusterResponse.waits:type_name -> kring.v1.Wait
+	55, // 39: kring.v1.GetClusterResponse.sidelining:type_name -> kring.v1.Sidelining
+	56, // 40: kring.v1.GetClusterResponse.balance:type_name -> kring.v1.Balance
+	57, // 41: kring.v1.GetClusterResponse.standby:type_name -> kring.v1.StandbyNote
+	19, // 42: kring.v1.RaiseLevelResponse.level:type_name -> kring.v1.Level
+	39, // 43: kring.v1.NodeInfo.member:type_name -> kring.v1.Member
+	8,  // 44: kring.v1.NodeInfo.load:type_name -> kring.v1.Load
+	5,  // 45: kring.v1.GatewayInfo.near_reads:type_name -> kring.v1.NearReads
+	1,  // 46: kring.v1.PartitionProblem.kind:type_name -> kring.v1.PartitionProblem.Kind
+	51, // 47: kring.v1.ChangePartitionRequest.desired:type_name -> kring.v1.Partition
+	50, // 48: kring.v1.ChangePartitionRequest.asked_by:type_name -> kring.v1.Replica
+	51, // 49: kring.v1.ChangePartitionResponse.decided:type_name -> kring.v1.Partition
+	50, // 50: kring.v1.ChangePartitionsRequest.asked_by:type_name -> kring.v1.Replica
+	35, // 51: kring.v1.ChangePartitionsRequest.changes:type_name -> kring.v1.ChangePartitionsRequest.Change
+	36, // 52: kring.v1.ChangePartitionsResponse.results:type_name -> kring.v1.ChangePartitionsResponse.Result
+	37, // 53: kring.v1.RecoverPartitionsRequest.items:type_name -> kring.v1.RecoverPartitionsRequest.Item
+	38, // 54: kring.v1.RecoverPartitionsResponse.results:type_name -> kring.v1.RecoverPartitionsResponse.Result
+	51, // 55: kring.v1.ChangePartitionsRequest.Change.desired:type_name -> kring.v1.Partition
+	51, // 56: kring.v1.ChangePartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	58, // 57: kring.v1.ChangePartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	50, // 58: kring.v1.RecoverPartitionsRequest.Item.chosen:type_name -> kring.v1.Replica
+	51, // 59: kring.v1.RecoverPartitionsResponse.Result.decided:type_name -> kring.v1.Partition
+	58, // 60: kring.v1.RecoverPartitionsResponse.Result.code:type_name -> kring.v1.ErrorCode
+	2,  // 61: kring.v1.CoordinatorService.Register:input_type -> kring.v1.RegisterRequest
+	4,  // 62: kring.v1.CoordinatorService.Heartbeat:input_type -> kring.v1.HeartbeatRequest
+	14, // 63: kring.v1.CoordinatorService.Locate:input_type -> kring.v1.LocateRequest
+	16, // 64: kring.v1.CoordinatorService.WatchRing:input_type -> kring.v1.WatchRingRequest
+	17, // 65: kring.v1.CoordinatorService.GetCluster:input_type -> kring.v1.GetClusterRequest
+	26, // 66: kring.v1.CoordinatorService.ChangePartition:input_type -> kring.v1.ChangePartitionRequest
+	28, // 67: kring.v1.CoordinatorService.ChangePartitions:input_type -> kring.v1.ChangePartitionsRequest
+	30, // 68: kring.v1.CoordinatorService.RecoverPartitions:input_type -> kring.v1.RecoverPartitionsRequest
+	20, // 69: kring.v1.CoordinatorService.RaiseLevel:input_type -> kring.v1.RaiseLevelRequest
+	3,  // 70: kring.v1.CoordinatorService.Register:output_type -> kring.v1.RegisterResponse
+	9,  // 71: kring.v1.CoordinatorService.Heartbeat:output_type -> kring.v1.HeartbeatResponse
+	15, // 72: kring.v1.CoordinatorService.Locate:output_type -> kring.v1.LocateResponse
+	59, // 73: kring.v1.CoordinatorService.WatchRing:output_type -> kring.v1.WatchRingResponse
+	18, // 74: kring.v1.CoordinatorService.GetCluster:output_type -> kring.v1.GetClusterResponse
+	27, // 75: kring.v1.CoordinatorService.ChangePartition:output_type -> kring.v1.ChangePartitionResponse
+	29, // 76: kring.v1.CoordinatorService.ChangePartitions:output_type -> kring.v1.ChangePartitionsResponse
+	31, // 77: kring.v1.CoordinatorService.RecoverPartitions:output_type -> kring.v1.RecoverPartitionsResponse
+	21, // 78: kring.v1.CoordinatorService.RaiseLevel:output_type -> kring.v1.RaiseLevelResponse
+	70, // [70:79] is the sub-list for method output_type
+	61, // [61:70] is the sub-list for method input_type
+	61, // [61:61] is the sub-list for extension type_name
+	61, // [61:61] is the sub-list for extension extendee
+	0,  // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_proto_init() }
@@ -3590,6 +3670,7 @@ func file_kring_v1_coordinator_proto_init() {
 	file_kring_v1_error_proto_init()
 	file_kring_v1_fence_proto_init()
 	file_kring_v1_health_proto_init()
+	file_kring_v1_history_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()

@@ -1600,6 +1600,7 @@ type CoordinatorSnapshot struct {
 	Sidelining               *Sidelining                               `protobuf:"bytes,51,opt,name=sidelining,proto3" json:"sidelining,omitempty"`                                              // from cluster level 7 on
 	Weights                  *Weights                                  `protobuf:"bytes,80,opt,name=weights,proto3" json:"weights,omitempty"`                                                    // from cluster level 9 on
 	Standby                  *StandbyNote                              `protobuf:"bytes,81,opt,name=standby,proto3" json:"standby,omitempty"`                                                    // likewise
+	Decisions                []*Decision                               `protobuf:"bytes,82,rep,name=decisions,proto3" json:"decisions,omitempty"`                                                // the newest, by rising index; from cluster level 12 on
 	unknownFields            protoimpl.UnknownFields
 	sizeCache                protoimpl.SizeCache
 }
@@ -1763,6 +1764,13 @@ func (x *CoordinatorSnapshot) GetWeights() *Weights {
 func (x *CoordinatorSnapshot) GetStandby() *StandbyNote {
 	if x != nil {
 		return x.Standby
+	}
+	return nil
+}
+
+func (x *CoordinatorSnapshot) GetDecisions() []*Decision {
+	if x != nil {
+		return x.Decisions
 	}
 	return nil
 }
@@ -2195,7 +2203,7 @@ var File_kring_v1_coordinator_state_proto protoreflect.FileDescriptor
 
 const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\n" +
-	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/fence.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xd4\x0e\n" +
+	" kring/v1/coordinator_state.proto\x12\bkring.v1\x1a\x15kring/v1/access.proto\x1a\x15kring/v1/backup.proto\x1a\x16kring/v1/balance.proto\x1a\x14kring/v1/fence.proto\x1a\x16kring/v1/history.proto\x1a\x19kring/v1/operations.proto\x1a\x13kring/v1/ring.proto\x1a\x17kring/v1/sideline.proto\"\xd4\x0e\n" +
 	"\x12CoordinatorCommand\x12\x1f\n" +
 	"\vunix_millis\x18\x01 \x01(\x03R\n" +
 	"unixMillis\x12!\n" +
@@ -2319,7 +2327,7 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"\vstops_older\x18\x02 \x01(\bR\n" +
 	"stopsOlder\"1\n" +
 	"\x14AcceptMissingCommand\x12\x19\n" +
-	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xfd\v\n" +
+	"\bnode_ids\x18\x01 \x03(\tR\anodeIds\"\xaf\f\n" +
 	"\x13CoordinatorSnapshot\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12%\n" +
 	"\x05table\x18\x02 \x01(\v2\x0f.kring.v1.TableR\x05table\x12L\n" +
@@ -2343,7 +2351,8 @@ const file_kring_v1_coordinator_state_proto_rawDesc = "" +
 	"sidelining\x183 \x01(\v2\x14.kring.v1.SideliningR\n" +
 	"sidelining\x12+\n" +
 	"\aweights\x18P \x01(\v2\x11.kring.v1.WeightsR\aweights\x12/\n" +
-	"\astandby\x18Q \x01(\v2\x15.kring.v1.StandbyNoteR\astandby\x1aQ\n" +
+	"\astandby\x18Q \x01(\v2\x15.kring.v1.StandbyNoteR\astandby\x120\n" +
+	"\tdecisions\x18R \x03(\v2\x12.kring.v1.DecisionR\tdecisions\x1aQ\n" +
 	"\bRestored\x12\x1a\n" +
 	"\brestores\x18\x01 \x01(\rR\brestores\x12)\n" +
 	"\x10accepted_missing\x18\x02 \x03(\tR\x0facceptedMissing\x1a:\n" +
@@ -2429,7 +2438,8 @@ var file_kring_v1_coordinator_state_proto_goTypes = []any{
 	(*BackupNotes)(nil),                              // 50: kring.v1.BackupNotes
 	(*Sidelining)(nil),                               // 51: kring.v1.Sidelining
 	(*StandbyNote)(nil),                              // 52: kring.v1.StandbyNote
-	(MemberState)(0),                                 // 53: kring.v1.MemberState
+	(*Decision)(nil),                                 // 53: kring.v1.Decision
+	(MemberState)(0),                                 // 54: kring.v1.MemberState
 }
 var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	3,  // 0: kring.v1.CoordinatorCommand.mint:type_name -> kring.v1.MintClusterCommand
@@ -2496,13 +2506,14 @@ var file_kring_v1_coordinator_state_proto_depIdxs = []int32{
 	51, // 61: kring.v1.CoordinatorSnapshot.sidelining:type_name -> kring.v1.Sidelining
 	33, // 62: kring.v1.CoordinatorSnapshot.weights:type_name -> kring.v1.Weights
 	52, // 63: kring.v1.CoordinatorSnapshot.standby:type_name -> kring.v1.StandbyNote
-	42, // 64: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
-	53, // 65: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
-	66, // [66:66] is the sub-list for method output_type
-	66, // [66:66] is the sub-list for method input_type
-	66, // [66:66] is the sub-list for extension type_name
-	66, // [66:66] is the sub-list for extension extendee
-	0,  // [0:66] is the sub-list for field type_name
+	53, // 64: kring.v1.CoordinatorSnapshot.decisions:type_name -> kring.v1.Decision
+	42, // 65: kring.v1.RecoverPartitionsCommand.Item.chosen:type_name -> kring.v1.Replica
+	54, // 66: kring.v1.SetMemberStatesCommand.MemberStateChange.state:type_name -> kring.v1.MemberState
+	67, // [67:67] is the sub-list for method output_type
+	67, // [67:67] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_coordinator_state_proto_init() }
@@ -2514,6 +2525,7 @@ func file_kring_v1_coordinator_state_proto_init() {
 	file_kring_v1_backup_proto_init()
 	file_kring_v1_balance_proto_init()
 	file_kring_v1_fence_proto_init()
+	file_kring_v1_history_proto_init()
 	file_kring_v1_operations_proto_init()
 	file_kring_v1_ring_proto_init()
 	file_kring_v1_sideline_proto_init()

@@ -193,8 +193,10 @@ type GossipMeta struct {
 	Identity          uint64                 `protobuf:"fixed64,20,opt,name=identity,proto3" json:"identity,omitempty"`                                            // digest of the member's identity file; 0: it has none
 	NewestLevel       uint32                 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`                    // the highest cluster level that the member supports; 0: it is of the first release
 	// Digest of the ID of the cluster that the member belongs to. 0: it belongs to none yet, or its release sends none.
-	Cluster       uint64     `protobuf:"fixed64,40,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	Stop          GossipStop `protobuf:"varint,50,opt,name=stop,proto3,enum=kring.v1.GossipStop" json:"stop,omitempty"`
+	Cluster uint64     `protobuf:"fixed64,40,opt,name=cluster,proto3" json:"cluster,omitempty"`
+	Stop    GossipStop `protobuf:"varint,50,opt,name=stop,proto3,enum=kring.v1.GossipStop" json:"stop,omitempty"`
+	// Fresh coordinators: the values of the settings that form a cluster, separated by spaces. Older releases send none.
+	Founding      string `protobuf:"bytes,60,opt,name=founding,proto3" json:"founding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -327,11 +329,18 @@ func (x *GossipMeta) GetStop() GossipStop {
 	return GossipStop_GOSSIP_STOP_UNSPECIFIED
 }
 
+func (x *GossipMeta) GetFounding() string {
+	if x != nil {
+		return x.Founding
+	}
+	return ""
+}
+
 var File_kring_v1_gossip_proto protoreflect.FileDescriptor
 
 const file_kring_v1_gossip_proto_rawDesc = "" +
 	"\n" +
-	"\x15kring/v1/gossip.proto\x12\bkring.v1\"\xda\x03\n" +
+	"\x15kring/v1/gossip.proto\x12\bkring.v1\"\xf6\x03\n" +
 	"\n" +
 	"GossipMeta\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
@@ -350,7 +359,8 @@ const file_kring_v1_gossip_proto_rawDesc = "" +
 	"\bidentity\x18\x14 \x01(\x06R\bidentity\x12!\n" +
 	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12\x18\n" +
 	"\acluster\x18( \x01(\x06R\acluster\x12(\n" +
-	"\x04stop\x182 \x01(\x0e2\x14.kring.v1.GossipStopR\x04stop*Y\n" +
+	"\x04stop\x182 \x01(\x0e2\x14.kring.v1.GossipStopR\x04stop\x12\x1a\n" +
+	"\bfounding\x18< \x01(\tR\bfounding*Y\n" +
 	"\n" +
 	"GossipStop\x12\x1b\n" +
 	"\x17GOSSIP_STOP_UNSPECIFIED\x10\x00\x12\x17\n" +
