@@ -52,6 +52,10 @@ func (in *Input) parts(p ring.PartitionID) uint32 {
 // places.
 const busyPlaces = 2
 
+// The smallest copies spend their time waiting for decisions, and hardly use the budget. Under a light load, they get
+// lightPlaces.
+const lightPlaces = 6
+
 // slots counts moves in parts of a place: those that each node receives, those that it sends as a primary, and the total.
 type slots struct {
 	input        *Input
@@ -80,10 +84,13 @@ func (s *slots) take(p *ring.Partition, to ring.NodeID) {
 }
 
 // ofNode returns how many parts of a place each node has for moves of a rank.
-func (s *slots) ofNode(at rank) uint32 {
+// small says that the load is light, and that each copy takes one part.
+func (s *slots) ofNode(at rank, small bool) uint32 {
 	switch {
 	case !s.hasClients:
 		return s.perNode
+	case small:
+		return min(s.perNode, lightPlaces*placeParts)
 	case at < rankDrain:
 		return min(s.perNode, 2*busyPlaces*placeParts)
 	}
@@ -91,7 +98,8 @@ func (s *slots) ofNode(at rank) uint32 {
 }
 
 func (s *slots) free(p *ring.Partition, to ring.NodeID, at rank) bool {
-	return s.used < s.all && max(s.in[to], s.out[p.Primary.Node]) < s.ofNode(at)
+	small := s.input.LightLoad && s.input.parts(p.ID) == 1
+	return s.used < s.all && max(s.in[to], s.out[p.Primary.Node]) < s.ofNode(at, small)
 }
 
 // choose selects the changes to decide now. Surplus copies leave, and joiners start in the order of their rank, within

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kringdb/kring/ring"
@@ -17,7 +18,7 @@ const (
 )
 
 // LeastDuration estimates how long moves take, under the limits of in and the present client load. The name is released: the result is
-// no bound. copyCost counts against the rate for each copy. The slowest of four things sets the time:
+// no bound. copyCost counts against the rate for each snapshot. The slowest of four things sets the time:
 //
 //   - The rate of each primary, which starts slowly while there are clients.
 //   - The CPU time of each node that sends or receives.
@@ -51,8 +52,12 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		ofPartition[mv.Partition]++
 		plans = max(plans, ofPartition[mv.Partition])
 		own, cost := uint64(in.parts(mv.Partition)), mv.Bytes+copyCost
-		copies, parts, all = copies+1, parts+own, all+cost
-		bytes.add(primary.Node, cost)
+		charged := cost
+		if m.sendsFromLog(primary.Node, mv.Partition) {
+			charged = mv.Bytes
+		}
+		copies, parts, all = copies+1, parts+own, all+charged
+		bytes.add(primary.Node, charged)
 		for _, node := range [...]ring.NodeID{primary.Node, mv.To.Node} {
 			work.add(node, uint64(float64(cost)/m.coresOf(node, primary.Node)))
 		}
@@ -60,15 +65,25 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		received.add(mv.To.Node, own)
 	}
 	places, rate := newSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
-	rounds := max(max(sent.most, received.most)/uint64(places.ofNode(rankLevel)), parts/uint64(places.all))
+	ofNode := uint64(places.ofNode(rankLevel, m.throttle.light && parts == copies))
+	rounds := max(max(sent.most, received.most)/ofNode, parts/uint64(places.all))
 	// A node sends only while one of its moves has a place.
-	senders := min(uint64(places.all), uint64(len(received.of))*uint64(places.ofNode(rankLevel))) * copies / max(parts, 1)
+	senders := min(uint64(places.all), uint64(len(received.of))*ofNode) * copies / max(parts, 1)
 	return time.Duration(plans)*replanEvery + max(
 		sendingTime(max(bytes.most, all/max(senders, 1)), rate, share),
 		time.Duration(float64(work.most)/speed*float64(time.Second)),
 		time.Duration(rounds)*(2*apart+roundTakes),
 		time.Duration(handovers.most/maxHandoversOfNode)*handoversEvery,
 	)
+}
+
+// sendsFromLog reports whether a new copy needs no snapshot. The caller must hold mu.
+func (m *Moves) sendsFromLog(primary ring.NodeID, id ring.PartitionID) bool {
+	n := m.nodes[primary]
+	if n != nil && m.throttle.watching {
+		return slices.Contains(n.shortLogs, uint32(id))
+	}
+	return n != nil && slices.Contains(n.wholeLogs, uint32(id))
 }
 
 // coresOf returns the CPU quota of the first of the nodes that has reported one, at most 1. The caller must hold mu.

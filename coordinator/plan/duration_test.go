@@ -30,6 +30,15 @@ func TestLeastDuration(t *testing.T) {
 	m.Heard(&kringv1.HeartbeatRequest{Id: "n3", Delays: &kringv1.Delays{Millicores: 500}}, movesBegun)
 	require.Equal(t, 2*time.Second, least(1<<40, 200, 200), "with half a core")
 
+	logs := &kringv1.CopySizes{Survey: 1}
+	for i := range uint32(100) {
+		logs.WholeLogs = append(logs.WholeLogs, i)
+	}
+	for _, id := range []string{"n1", "n2"} {
+		m.Heard(&kringv1.HeartbeatRequest{Id: id, CopySizes: logs}, movesBegun)
+	}
+	require.Equal(t, 37500*time.Millisecond, least(1<<20, 10, 100), "without clients, the copies come from the logs")
+
 	m.throttle.watching = true
 	require.InDelta(t, 53, least(1<<20, 10, 100).Seconds(), 0.1, "the slow start")
 	require.Equal(t, 50*(2*GatherForClients+roundTakes), least(1<<40, 200, 200), "n3 receives two copies at once")

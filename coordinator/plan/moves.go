@@ -41,6 +41,8 @@ type Moves struct {
 	limit          limit                    // of the moves when the throttle last looked
 	accounts       accounts                 // at the last look
 	pace           Pace
+
+	answered, served steadiness // of the requests that have a latency, and of the nodes' work for clients
 }
 
 // movingNode holds the reports of one node.
@@ -54,6 +56,8 @@ type movingNode struct {
 	times    moveTimes
 	incoming map[ring.PartitionID]*incomingMove
 	outgoing []*kringv1.MoveAccount
+
+	wholeLogs, shortLogs []uint32 // as in its last CopySizes
 }
 
 // incomingMove is a copy that a node receives.
@@ -76,6 +80,7 @@ func (m *Moves) Forget(now time.Time) {
 	m.throttle, m.throttled, m.limit, m.accounts = throttle{share: 1}, time.Time{}, limit{}, nil
 	m.moved, m.looked, m.version, m.recent, m.settings, m.rereplications = time.Time{}, time.Time{}, 0, clientWait{}, nil, nil
 	m.clients.forget(now)
+	m.answered, m.served = steadiness{}, steadiness{}
 	m.pace.forget()
 }
 
@@ -87,6 +92,11 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.clients.add(req.GetLatency(), now)
+	var answered uint64
+	for _, count := range req.GetLatency().GetCounts() {
+		answered += count
+	}
+	m.answered.add(answered, now)
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_GATEWAY {
 		return
 	}
@@ -98,8 +108,12 @@ func (m *Moves) Heard(req *kringv1.HeartbeatRequest, now time.Time) {
 	}
 	n.at, n.load = now, req.GetLoad()
 	n.received.add(now, req.GetTransferBytesReceived())
+	m.served.add(req.GetClientLoad()-min(n.served.newest.total, req.GetClientLoad()), now)
 	n.served.add(now, req.GetClientLoad())
 	n.times.add(req, now)
+	if sizes := req.GetCopySizes(); sizes.GetSurvey() != 0 {
+		n.wholeLogs, n.shortLogs = sizes.GetWholeLogs(), sizes.GetShortLogs()
+	}
 	n.outgoing = req.GetMoveAccounts()[:min(len(req.GetMoveAccounts()), MaxTransfersTold)]
 	if req.GetBackingUp() {
 		n.backedUp = now
@@ -164,6 +178,7 @@ func (m *Moves) Look(t *ring.Table, v View, settings *kringv1.Rebalance, now tim
 	m.throttle.look(throttleLook{
 		now: now, settings: settings.GetGuard(), moving: !m.moved.IsZero() && now.Sub(m.moved) < movingFor,
 		need: m.need, load: m.load(now), busy: m.limit.busy && m.limit.kind != limitLink,
+		rare:   !m.answered.holds(now) && !m.served.holds(now),
 		recent: m.recent, fresh: m.clients.waited(m.throttle.evidenceFrom(), now, m.throttle.threshold),
 	})
 }
@@ -362,6 +377,13 @@ func (m *Moves) HasClients() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.throttle.watching
+}
+
+// LightLoad reports whether the nodes have time to spare, and the present moves have not delayed the clients.
+func (m *Moves) LightLoad() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.throttle.light
 }
 
 // GatherFor returns the interval between decisions about moves.

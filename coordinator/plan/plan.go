@@ -36,6 +36,8 @@ type Input struct {
 	Weights  ring.Weights
 	// HasClients says that clients send requests, so that fewer moves run at once.
 	HasClients bool
+	// LightLoad says that the clients leave room for more small moves.
+	LightLoad bool
 }
 
 // Move is one copy that moves, is re-replicated, or is dropped.

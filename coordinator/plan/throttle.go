@@ -47,6 +47,7 @@ type throttle struct {
 	creeping   bool            // it was too high during the present moves
 	watching   bool            // at the last look, the throttle was on and there were clients
 	throttling bool            // and there were moves
+	light      bool            // at the last look, the nodes were not busy, and client latency was low
 	stepped    time.Time       // when the share was last judged
 	threshold  time.Duration   // latency limit at the last look; 0: off or unknown
 	calm       []time.Duration // the newest usual p99s, oldest first
@@ -71,6 +72,7 @@ type throttleLook struct {
 	need     need
 	load     float64    // of all calls for clients, in small requests a second; not all of them have a latency
 	busy     bool       // a node that works for moves is short of CPU time, and no link limits them
+	rare     bool       // the load comes in bursts, with idle seconds in between
 	recent   clientWait // in the last throttlePatience
 	fresh    clientWait // requests answered since throttle.evidenceFrom
 }
@@ -88,7 +90,8 @@ func (g *throttle) look(l throttleLook) {
 	if g.throttling {
 		least /= 2 // avoids switching on and off repeatedly
 	}
-	g.watching = !l.settings.GetOff() && l.clients() >= least
+	g.watching = !l.settings.GetOff() && !l.rare && l.clients() >= least
+	g.light = !l.busy && !g.creeping && l.recent.p99 <= max(g.threshold, throttleLeast)
 	if !g.watching || !g.throttling || !l.moving {
 		g.throttling, g.stepped, g.threshold, g.share, g.creeping = g.watching && l.moving, l.now, 0, throttleBegin, false
 		if !g.watching {

@@ -293,3 +293,35 @@ func TestThrottleSeesLoadWithoutLatency(t *testing.T) {
 		require.Equal(t, movesSettings().GetNodeBytesPerSecond(), m.Limits(source).GetBytesPerSecond())
 	}
 }
+
+func TestOnlyASteadyLoadOfBatchesSlowsMoves(t *testing.T) {
+	table, _, _ := movesTable(t)
+	for beatsApart, slows := range map[uint64]bool{1: true, 5: true, 15: false, 30: false} {
+		m, now := NewMoves(), movesBegun
+		m.Forget(now)
+		for i := range uint64(150) {
+			now = now.Add(200 * time.Millisecond)
+			beat := movesBeat("n4", 0, 0, &kringv1.TransferProgress{Partition: 1})
+			beat.ClientLoad = i/beatsApart*150 + i/5 // and a probe every second
+			if i%beatsApart == 0 {
+				beat.Latency = &kringv1.LatencyCounts{UpperMicros: []uint64{50_000}, Counts: []uint64{150}}
+			}
+			m.Heard(beat, now)
+			m.Look(table, viewOf(table, Healthy), movesSettings(), now)
+			if i > 30 {
+				require.Equal(t, slows, m.HasClients(), "a batch every %d heartbeats, at %d", beatsApart, i)
+			}
+		}
+	}
+}
+
+func TestOnlyALightLoadLeavesMorePlaces(t *testing.T) {
+	for _, c := range []struct {
+		busy, light bool
+		p99         time.Duration
+	}{{false, true, time.Millisecond}, {true, false, time.Millisecond}, {false, false, time.Second}} {
+		var g throttle
+		g.look(throttleLook{now: movesBegun, moving: true, busy: c.busy, recent: clientWait{perSecond: 300, p99: c.p99}})
+		require.Equal(t, c.light, g.light)
+	}
+}

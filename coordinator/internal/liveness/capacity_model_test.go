@@ -110,6 +110,7 @@ func (c *capacity) node(id ring.NodeID) *busyNode {
 
 // addTo adds what the leader knows about sizes and clients.
 func (c *capacity) addTo(in *plan.Input) {
+	in.LightLoad = c.moves.LightLoad()
 	in.HasClients, in.Bytes = c.moves.HasClients(), func(ring.PartitionID) uint64 { return uint64(c.copyBytes) }
 	in.Measured = make(map[ring.PartitionID]uint64, len(c.rates))
 	for id := range c.rates {

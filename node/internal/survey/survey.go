@@ -230,7 +230,7 @@ func (s *Surveyor) answer(wanted *request) {
 	if wanted.survey == 0 || wanted != s.wanted.Load() || s.result.Load().GetSurvey() == wanted.survey {
 		return
 	}
-	out := &kringv1.CopySizes{Survey: wanted.survey}
+	out := s.withLogs(&kringv1.CopySizes{Survey: wanted.survey})
 	for _, id := range s.cfg.Primaries() {
 		size := s.sizes[id]
 		if size == nil {
