@@ -52,7 +52,7 @@ func takeCensus(self string, expected int, settings string, members []gossip.Mem
 	}
 	slices.SortFunc(fresh, func(a, b gossip.Member) int { return cmp.Compare(a.ID, b.ID) })
 	c := census{fresh: digestOf(expected, settings, fresh)}
-	switch {
+	switch differences := foundersDiffer(fresh); {
 	case len(used) > 0:
 		c.waiting = fmt.Sprintf("coordinator %s has the data of a cluster and %s has none: waiting to be taken in by its leader; where %[2]s "+
 			"is new, add it: kring coordinator add %[2]s", strings.Join(used, ", "), self)
@@ -65,6 +65,8 @@ func takeCensus(self string, expected int, settings string, members []gossip.Mem
 	case len(ids) > expected:
 		c.waiting = fmt.Sprintf("%d coordinators are there (%s) and %d are expected: stop those that do not belong, or start all with "+
 			"bootstrap-coordinators %d", len(ids), strings.Join(ids, ", "), expected, len(ids))
+	case differences != "":
+		c.waiting = differences
 	case len(ids) < expected:
 		c.waiting = fmt.Sprintf("%d of %d coordinators are there (%s): start %d more", len(ids), expected, strings.Join(ids, ", "),
 			expected-len(ids))
@@ -144,6 +146,9 @@ func (c *Coordinator) beginLife(ctx context.Context, d *consensus.Disk) error {
 // from another one. Only the coordinator with the lowest id bootstraps, so there is only one first entry. A disk that
 // holds this entry never bootstraps again.
 func (c *Coordinator) bootstrap(ctx context.Context) error {
+	if err := c.cfg.Gossip.SetFounding(c.cfg.founding()); err != nil { // before any digest, which the others wait for
+		return err
+	}
 	changes := c.cfg.Gossip.Subscribe()
 	defer changes.Close()
 	ticks := time.Tick(bootstrapPoll)
@@ -151,7 +156,7 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 	for {
 		if c.consensus.LastIndex() > 0 {
 			c.setWaiting("")
-			return c.cfg.Gossip.SetDisk(gossip.DiskCatchingUp)
+			return errors.Join(c.cfg.Gossip.SetDisk(gossip.DiskCatchingUp), c.cfg.Gossip.SetFounding(""))
 		}
 		if err := c.bootstrapStep(time.Since(started)); err != nil {
 			return err
@@ -166,14 +171,9 @@ func (c *Coordinator) bootstrap(ctx context.Context) error {
 }
 
 func (c *Coordinator) bootstrapStep(waited time.Duration) error {
-	s := c.cfg.settings("")
 	joined := c.cfg.Gossip.Joined() // before Members, so that the list has everyone whom the join has found
 	members := c.cfg.Gossip.Members()
-	settings := fmt.Sprintf("%d %d %d", s.Partitions, s.Replicas, s.MinInSync)
-	if c.cfg.GroupSize > 0 { // without it, the text is that of older releases
-		settings += fmt.Sprint(" ", c.cfg.GroupSize)
-	}
-	census := takeCensus(c.cfg.ID, c.cfg.BootstrapCoordinators, settings, members)
+	census := takeCensus(c.cfg.ID, c.cfg.BootstrapCoordinators, c.cfg.olderFounding(), members)
 	if err := c.cfg.Gossip.SetFreshSeen(census.fresh); err != nil {
 		return err
 	}

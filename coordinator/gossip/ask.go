@@ -21,6 +21,7 @@ import (
 // answer is what a member at an address has said.
 type answer struct {
 	cluster uint64          // digest of its cluster; 0: it has none yet, or its release publishes none
+	boot    uint64          // its boot ID; 0: its release does not say who answers
 	forming map[uint64]bool // boot IDs of the coordinators without a cluster that it knows
 }
 
@@ -73,7 +74,7 @@ func (q *question) answer(address string) answer {
 	}
 	switch {
 	case q.speaker != nil:
-		a.cluster = q.speaker.GetCluster()
+		a.cluster, a.boot = q.speaker.GetCluster(), q.speaker.GetBootId()
 	case at != nil:
 		a.cluster = at.cluster
 	default: // a member with a cluster drops the members of others

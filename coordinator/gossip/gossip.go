@@ -44,7 +44,8 @@ type Gossip struct {
 	writing     atomic.Bool // Config.Remember is being written; only the goroutine that set writing uses remembered
 	// remembered is the text that was last written to Config.Remember.
 	remembered string
-	memorized  []Member // whose addresses remember has chosen; only Run uses it
+	memorized  []Member                          // whose addresses remember has chosen; only Run uses it
+	removed    atomic.Pointer[func(Member) bool] // see SetRemoved
 
 	// announcing has one place. Whatever changes meta or list holds it, also while memberlist waits for the network. Readers never need it.
 	announcing chan struct{}
@@ -208,6 +209,11 @@ func (g *Gossip) SetStop(s Stop) error {
 // SetFreshSeen publishes a digest of the fresh coordinators that this one sees.
 func (g *Gossip) SetFreshSeen(digest uint64) error {
 	return g.update(func(m *kringv1.GossipMeta) { m.FreshSeen = digest })
+}
+
+// SetFounding publishes the settings with which this coordinator would form a cluster.
+func (g *Gossip) SetFounding(values string) error {
+	return g.update(func(m *kringv1.GossipMeta) { m.Founding = values })
 }
 
 // SetCluster says that this process now belongs to the cluster with this ID. From then on it ignores the members of
@@ -412,6 +418,7 @@ func rejoinPause(members []Member) time.Duration {
 // most lead nowhere, and each takes seconds. It reports whether another process is alive or no address is missing.
 func (g *Gossip) callMissing(ctx context.Context) bool {
 	missing := g.otherJoins()
+	configured := len(missing)
 	if !g.othersAlive() {
 		missing = append(missing, g.former...)
 	}
@@ -420,11 +427,15 @@ func (g *Gossip) callMissing(ctx context.Context) bool {
 	}
 	var calls sync.WaitGroup
 	places := make(chan struct{}, maxCalls)
-	for _, address := range missing {
+	for i, address := range missing {
 		places <- struct{}{}
 		calls.Go(func() {
 			defer func() { <-places }()
-			g.call(ctx, address)
+			if i < configured {
+				g.call(ctx, address)
+			} else if ctx.Err() == nil {
+				g.rejoin(address, 0)
+			}
 		})
 	}
 	calls.Wait()

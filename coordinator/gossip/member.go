@@ -27,6 +27,7 @@ type Member struct {
 	RaftAddress string    // coordinators: "IP:PORT" or "HOST:PORT"
 	Disk        Disk      // coordinators: state of the data directory
 	FreshSeen   uint64    // coordinators: digest of the fresh coordinators that it sees; see kringv1.GossipMeta
+	Founding    string    // fresh coordinators: the settings for a new cluster; see kringv1.GossipMeta
 	NewestLevel uint32    // the highest cluster level that it supports
 	Identity    uint64    // digest of its identity file; 0: it has none
 	Stop        Stop
@@ -80,6 +81,7 @@ func decodeMember(n *memberlist.Node) (Member, error) {
 		GRPCAddress: meta.GetGrpcAddress(), RaftAddress: meta.GetRaftAddress(),
 		Disk: Disk(meta.GetDisk()), FreshSeen: meta.GetFreshSeen(), NewestLevel: meta.GetNewestLevel(),
 		Identity: meta.GetIdentity(), Stop: Stop(meta.GetStop()), HasCluster: meta.GetCluster() != 0, cluster: meta.GetCluster(),
+		Founding: meta.GetFounding(),
 	}, nil
 }
 

@@ -28,6 +28,15 @@ func (g *Gossip) recall() []string {
 	return found[:min(len(found), maxRemembered)]
 }
 
+// SetRemoved sets the test for members that the cluster has removed. Once such a member is dead, this process neither
+// remembers nor calls its address. removed must be quick, and safe for concurrent use.
+func (g *Gossip) SetRemoved(removed func(Member) bool) { g.removed.Store(&removed) }
+
+func (g *Gossip) withoutRemoved(members []Member) []Member {
+	removed := g.removed.Load()
+	return slices.DeleteFunc(members, func(m Member) bool { return !m.Alive && removed != nil && (*removed)(m) })
+}
+
 // remember writes the addresses of members to Config.Remember if they have changed. It writes in the background
 // and only logs errors.
 func (g *Gossip) remember() {
@@ -37,9 +46,10 @@ func (g *Gossip) remember() {
 	members := g.Members()
 	for _, old := range g.memorized { // a second process may have taken the name of a member that was only cut off
 		if !slices.ContainsFunc(members, func(m Member) bool { return m.Address == old.Address }) {
-			members = append(members, Member{Role: old.Role, Address: old.Address})
+			members = append(members, Member{ID: old.ID, Role: old.Role, Address: old.Address})
 		}
 	}
+	members = g.withoutRemoved(members)
 	text := memorable(slices.Clone(members), g.Addr())
 	addresses := strings.Fields(text)
 	g.memorized = slices.DeleteFunc(members, func(m Member) bool { return !slices.Contains(addresses, m.Address) })

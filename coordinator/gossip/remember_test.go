@@ -52,3 +52,20 @@ func TestRemembersMembersThatSeemDead(t *testing.T) {
 	}
 	require.Equal(t, []string{"node", "dead-gateway", "dead-node"}, strings.Fields(memorable(members, "self")))
 }
+
+func TestRememberedAddressCountsOnlyForTheOwnCluster(t *testing.T) {
+	t.Parallel()
+	for cluster, joins := range map[string]bool{"own": true, "other": false, "": false} {
+		caller := start(t, func(c *Config) { c.ClusterID = "own" })
+		there := start(t, func(c *Config) { c.ID, c.ClusterID = "c2", cluster })
+		caller.rejoin(there.Addr(), 0)
+		require.Equal(t, joins, caller.joined.Load(), cluster)
+	}
+}
+
+func TestForgetsARemovedMember(t *testing.T) {
+	var g Gossip
+	g.SetRemoved(func(m Member) bool { return m.ID != "member" })
+	require.Equal(t, []Member{{ID: "member"}, {ID: "joins", Alive: true}},
+		g.withoutRemoved([]Member{{ID: "member"}, {ID: "removed"}, {ID: "joins", Alive: true}}))
+}

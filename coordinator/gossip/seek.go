@@ -14,18 +14,36 @@ func isLiveCoordinator(m Member) bool { return m.Role == RoleCoordinator && m.Al
 // seek finds the members that the configured addresses do not lead to, because those are out of date.
 //
 // While no coordinator is alive, it exchanges the list of members more often: this process may have missed the announcement of a new one.
-// It also pings members that seem dead, because they may only have been cut off. Another process at such an address does not answer.
+// It also calls members that seem dead, because they may only have been cut off.
 func (g *Gossip) seek(ctx context.Context) {
 	for backoff.Pause(ctx, max(searchLeast, time.Duration(g.list.Load().NumMembers())*seekPerMember)) && !g.closed.Load() {
 		members := g.Members()
 		if address := informant(members, g.Addr()); address != "" {
 			g.join(address)
 		}
-		if silent := missed(members, g.config.Role); len(silent) > 0 {
-			if m := &silent[rand.IntN(len(silent))]; !g.aliveAt(m.Address) && g.ping(m) {
-				g.join(m.Address)
-			}
+		if silent := g.withoutRemoved(missed(members, g.config.Role)); len(silent) > 0 {
+			m := silent[rand.IntN(len(silent))]
+			go g.rejoin(m.Address, m.BootID) // streamTimeout ends it within a few rounds, and it must not delay a stop
 		}
+	}
+}
+
+// rejoin joins at an address that a member once had, with this boot ID if that is not 0. Another process may have
+// that address now. If it has no cluster yet, it would accept this one's members, so rejoin asks first.
+func (g *Gossip) rejoin(address string, boot uint64) {
+	if address == g.Addr() || g.aliveAt(address) || g.view.strangerAt(address) {
+		return
+	}
+	a, err := g.ask(address)
+	if err != nil {
+		g.logger.Debug("gossip: no answer", "address", address, "error", err)
+		return
+	}
+	own := clusterDigest(g.ClusterID())
+	sameProcess := boot != 0 && a.boot == boot
+	cannotTell := own == 0 && boot == 0 || a.cluster == 0 && a.boot == 0
+	if own != 0 && a.cluster == own || sameProcess || cannotTell {
+		g.join(address)
 	}
 }
 
@@ -38,7 +56,7 @@ func informant(members []Member, self string) string {
 	return others[rand.IntN(len(others))].Address
 }
 
-// missed returns the dead members that a process with this role pings. One contact reunites the two sides of a cut. So on a side with
+// missed returns the dead members that a process with this role calls. One contact reunites the two sides of a cut. So on a side with
 // coordinators, only those look, and only for each other.
 func missed(members []Member, role Role) []Member {
 	led := slices.ContainsFunc(members, isLiveCoordinator)

@@ -118,6 +118,16 @@ func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
 			}
 		}
 		c.sleep(45 * time.Second)
+		for _, s := range inside {
+			defer c.network.Slow(s.ip, 100*time.Millisecond)() // in each direction
+		}
+		for _, mend := range c.later {
+			mend()
+		}
+		c.later = nil
+		c.await("gossip finds the distant node", c.ofNode(c.server("n1"), func(n *api.Node) bool {
+			return n.Report == nil || !n.Report.GossipAlive
+		}).err)
 	})
 }
 

@@ -130,6 +130,10 @@ func (n *nodeRunner) openNode(listener net.Listener) error {
 	if err != nil {
 		return err
 	}
+	n.member.gossip.SetRemoved(func(m gossip.Member) bool {
+		t := made.View().Table
+		return m.Role == gossip.RoleNode && t != nil && t.Formed() && t.Member(ring.NodeID(m.ID)) == nil
+	})
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.node = made
