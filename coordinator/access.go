@@ -154,13 +154,16 @@ func (c *Coordinator) listTokens(context.Context, *kringv1.ListTokensRequest) (*
 	return &kringv1.ListTokensResponse{List: list, Behind: c.beats.behindAccess(c.mapFeed.table(), list.GetVersion(), time.Now())}, nil
 }
 
-// behindAccess returns the members that have not confirmed this version of the list of tokens.
+// behindAccess returns the members that have not confirmed this version of the list of tokens. A silent node may
+// only be cut off from the coordinators, so it counts as long as it has keys to serve.
 func (h *heartbeats) behindAccess(t *ring.Table, version uint64, now time.Time) (behind []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := range t.Members {
-		if id := t.Members[i].Node; h.nodes[id].accessVersion != version {
-			behind = append(behind, "node "+string(id))
+		m := &t.Members[i]
+		stopped := m.State == ring.MemberDown || m.State == ring.MemberDraining && h.silence(m, now) > h.silentAfter
+		if h.nodes[m.Node].accessVersion != version && (!stopped || hasCopies(t, m.Node)) {
+			behind = append(behind, "node "+string(m.Node))
 		}
 	}
 	for id, g := range h.gateways {
@@ -170,6 +173,12 @@ func (h *heartbeats) behindAccess(t *ring.Table, version uint64, now time.Time) 
 	}
 	slices.Sort(behind)
 	return behind
+}
+
+func hasCopies(t *ring.Table, id ring.NodeID) bool {
+	return slices.ContainsFunc(t.Partitions, func(p ring.Partition) bool {
+		return state.NamesNode(p.InSync, id) || state.NamesNode(p.Joining, id)
+	})
 }
 
 // PutToken explains the error of a leader whose release knows no tokens.

@@ -52,4 +52,10 @@ func TestChangeOfTheTokensWaitsForExactlyTheMembers(t *testing.T) {
 	h.nodes["current"], h.nodes["lagging"], h.nodes["removed"] = beat{accessVersion: 5}, beat{accessVersion: 4}, beat{accessVersion: 4}
 	table := &ring.Table{Members: []ring.Member{{Node: "current"}, {Node: "lagging"}, {Node: "unseen"}}}
 	require.Equal(t, []string{"node lagging", "node unseen"}, h.behindAccess(table, 5, time.Now()))
+
+	for _, stopped := range []ring.MemberState{ring.MemberDown, ring.MemberDraining} {
+		table.Members[1].State, table.Members[2].State = stopped, stopped
+		table.Partitions = []ring.Partition{{InSync: []ring.Replica{{Node: "lagging"}}}}
+		require.Equal(t, []string{"node lagging"}, h.behindAccess(table, 5, time.Now()), "the other one has no copies")
+	}
 }
