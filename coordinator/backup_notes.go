@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -17,7 +18,15 @@ import (
 // The coordinators keep notes of the backups and restores of keys. So monitoring needs no access to the backups, and a
 // restore can resume on any machine. backup.go is about the coordinators' own state.
 
-const maxTargetIDBytes = 32
+const (
+	maxTargetIDBytes   = 32
+	maxLossReportBytes = 4 << 10
+)
+
+func validTargetName(name string) bool {
+	isControl := func(r rune) bool { return r < ' ' }
+	return name != "" && len(name) <= ring.MaxTargetNameBytes && !strings.ContainsFunc(name, isControl)
+}
 
 func (s server) NoteBackup(ctx context.Context, req *kringv1.NoteBackupRequest) (*kringv1.BackupNotes, error) {
 	return onLeader(ctx, s.Coordinator, "NoteBackup", req, s.noteBackup, peer.NoteBackup)
@@ -35,9 +44,14 @@ func (c *Coordinator) noteBackup(_ context.Context, req *kringv1.NoteBackupReque
 	if at := req.GetRestore().GetMomentUnixMillis(); at < 0 || at > time.Now().AddDate(100, 0, 0).UnixMilli() {
 		return nil, kverr.New(kverr.BadRequest, "the moment of the restore is out of range")
 	}
-	if t := req.GetStreamTarget(); t != nil && (t.GetName() == "" || len(t.GetName()) > ring.MaxTargetNameBytes || len(t.GetId()) > maxTargetIDBytes ||
-		strings.ContainsFunc(t.GetName(), func(r rune) bool { return r < ' ' })) {
+	if t := req.GetStreamTarget(); t != nil && (!validTargetName(t.GetName()) || len(t.GetId()) > maxTargetIDBytes) {
 		return nil, kverr.New(kverr.BadRequest, "the name or the ID of the continuous backup's target is not valid")
+	}
+	if r := req.GetLosses(); r != nil && (!validTargetName(r.GetTarget()) || proto.Size(r) > maxLossReportBytes) {
+		return nil, kverr.New(kverr.BadRequest, "the report of losses is too long, or its target is not valid")
+	}
+	if c.mapFeed.table().Settings.Level < role.HistoryLevel {
+		req.Losses = nil
 	}
 	if f := c.mapFeed.table().Settings.Fence; f.Closed() && req.GetRestore() != nil && !req.GetForget() {
 		return nil, kverr.New(kverr.ReadOnly, f.Reason()) // the restore ends before it raises versions, or counts as unfinished

@@ -329,7 +329,7 @@ type fakeNode struct {
 	member      *kringv1.Member
 	clusterID   string
 	newestLevel uint32 // 0: as members of the first release
-	version     uint64 // of the partition map that it claims to have
+	followsMap  bool   // it reports the version of the last answer
 }
 
 func newNode(i int) *fakeNode {
@@ -367,7 +367,7 @@ func (n *fakeNode) beat(t *testing.T, c *cluster) (stop func()) {
 	req := &kringv1.HeartbeatRequest{
 		ClusterId: n.clusterID, Id: n.member.GetNodeId(), Role: kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE,
 		StoreId: n.member.GetStoreId(), BootCount: n.member.GetBootCount(), Load: &kringv1.Load{ReadsPerSecond: 7},
-		NewestLevel: n.newestLevel, TableVersion: n.version,
+		NewestLevel: n.newestLevel,
 	}
 	go func() {
 		defer close(done)
@@ -375,8 +375,11 @@ func (n *fakeNode) beat(t *testing.T, c *cluster) (stop func()) {
 		defer ticker.Stop()
 		for i := 0; ; i++ {
 			call, cancel := context.WithTimeout(ctx, time.Second)
-			_, err := clients[i%len(clients)].Heartbeat(call, req)
+			resp, err := clients[i%len(clients)].Heartbeat(call, req)
 			cancel()
+			if n.followsMap {
+				req.TableVersion = max(req.TableVersion, resp.GetTableVersion())
+			}
 			if err != nil && ctx.Err() == nil && kverr.Retryable(kverr.CodeOf(kverr.FromGRPC(err))) {
 				select {
 				case <-ctx.Done():

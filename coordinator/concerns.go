@@ -79,7 +79,8 @@ func (c *Coordinator) judge(s *state.State, now time.Time) (v verdict) {
 		in.Coordinators, in.Clashes, in.Level = c.coordinatorReports(offset), clashes(c.cfg.Gossip.Clashes()), c.level(s.Table, now)
 	}
 	v.problems, v.waits = health.Partitions(in)
-	v.concerns = append(health.Concerns(in, v.waits), concernsOfMoves(c.moves, now)...)
+	v.concerns = slices.Concat(
+		concernsOfHistory(c.witnesses.Finding()), health.Concerns(in, v.waits), concernsOfMoves(c.moves, now))
 	c.concerns.mu.Lock()
 	defer c.concerns.mu.Unlock()
 	c.concerns.journal.Stamp(v.concerns, now)

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -22,7 +21,7 @@ func (c *cluster) found(levels ...uint32) {
 	c.allReady()
 	for i, level := range levels {
 		n := newNode(i + 1)
-		n.newestLevel, n.version = level, math.MaxUint64
+		n.newestLevel, n.followsMap = level, true
 		_, err := n.register(c.t, c.processes[0])
 		require.NoError(c.t, err)
 		n.beat(c.t, c)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/internal/consensus"
+	"github.com/kringdb/kring/coordinator/internal/history"
 	"github.com/kringdb/kring/coordinator/internal/slow"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/ring"
@@ -43,6 +44,7 @@ type Coordinator struct {
 	gatherer    gatherer
 	concerns    concerns
 	colleagues  colleagues
+	witnesses   history.Witnesses
 	voting      sync.Mutex // serializes requests that change which coordinators there are
 
 	consensus *consensus.Group       // set by Run before it serves anything
@@ -84,6 +86,7 @@ func New(cfg Config) (*Coordinator, error) {
 		watchers: make(chan struct{}, maxWatchers), stopping: make(chan struct{}),
 		refusals: rate.Sometimes{Interval: time.Second}, colleagues: colleagues{found: map[string]colleague{}},
 	}
+	cfg.Gossip.SetRemoved(m.hasRemoved)
 	c.metrics = newMetrics(c)
 	if err := c.metrics.register(cfg.Registry); err != nil {
 		return nil, err

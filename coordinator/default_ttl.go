@@ -23,6 +23,10 @@ func (c *Coordinator) setDefaultTTL(ctx context.Context, req *kringv1.SetDefault
 		return nil, kverr.Newf(kverr.UpgradeFirst, "default TTLs need cluster level %d, and the level is %d: once all members run this release, "+
 			"run 'kring level raise'", ring.DefaultTTLLevel, level)
 	}
+	if c.mapFeed.table().Formed() && !c.witnesses.Finding().Heard {
+		// The new revision could make settings that were set back look like the newest ones.
+		return nil, kverr.New(kverr.Unavailable, "no node has reported to the leading coordinator: see kring status")
+	}
 	cmd := state.SetDefaultTTL(req)
 	state.DiscardUnknown(cmd.ProtoReflect())
 	if _, err := c.proposeRepeatable("set_default_ttl", cmd); err != nil {

@@ -44,7 +44,10 @@ func (s fenceServer) changeFence(_ context.Context, req *kringv1.ChangeFenceRequ
 }
 
 // noteStandby also proposes an empty request, so that the answer has everything that was decided before.
-func (s fenceServer) noteStandby(_ context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+func (s fenceServer) noteStandby(ctx context.Context, req *kringv1.NoteStandbyRequest) (*kringv1.FenceState, error) {
+	if err := checkHistory(ctx, s.c); err != nil {
+		return nil, err
+	}
 	if p := req.GetProgress(); proto.Size(p) > maxProgressBytes || len(p.GetTarget()) > ring.MaxTargetNameBytes {
 		return nil, kverr.New(kverr.BadRequest, "the progress of the standby is too long")
 	}

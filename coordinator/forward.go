@@ -98,7 +98,12 @@ func operatorsChange[Request, Response any](
 	if !backoff.Pause(ctx, cancelWithin) {
 		return none, kverr.New(kverr.Deadline, "the caller has given up, so this attempt changes nothing")
 	}
-	return onLeader(ctx, c, method, req, here, there)
+	return onLeader(ctx, c, method, req, func(ctx context.Context, req Request) (Response, error) {
+		if err := checkHistory(ctx, c); err != nil {
+			return none, err
+		}
+		return here(ctx, req)
+	}, there)
 }
 
 // onLeader serves a call here if this coordinator leads. Otherwise it forwards the call to the leader.

@@ -129,6 +129,7 @@ func (l *leader) endLead() {
 	l.slow.Forget()
 	l.sizes.forget()
 	l.concerns.forget()
+	l.witnesses.Forget()
 	l.metrics.noteMoves(plan.Counts{})
 	l.metrics.ahead.Set(0)
 	l.setWaiting("")

@@ -1,7 +1,6 @@
 package coordinator
 
 import (
-	"math"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -86,7 +85,7 @@ func TestRaiseLevel(t *testing.T) {
 			n.clusterID, n.newestLevel, n.member.BootCount = c.leader().coordinator.machine.clusterID(), ring.NewestLevel, 2
 			_, err := n.register(t, c.processes[0])
 			require.NoError(t, err)
-			n.version = math.MaxUint64 // it has every partition map at once
+			n.followsMap = true
 			n.beat(t, c)
 		}
 		resp, err := raise()

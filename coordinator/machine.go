@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/state"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -160,4 +161,13 @@ func (m *machine) knowsStore(id ring.StoreID) bool {
 		return true
 	}
 	return slices.ContainsFunc(m.state.Table.Members, func(member ring.Member) bool { return member.Store == id })
+}
+
+// hasRemoved reports whether a node or a coordinator is no longer a member.
+func (m *machine) hasRemoved(member gossip.Member) bool {
+	if member.Role == gossip.RoleCoordinator {
+		return slices.Contains(m.gone(), member.ID)
+	}
+	t := m.mapFeed.table()
+	return member.Role == gossip.RoleNode && t.Formed() && t.Member(ring.NodeID(member.ID)) == nil
 }

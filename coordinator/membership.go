@@ -18,6 +18,11 @@ func (c *Coordinator) register(_ context.Context, req *kringv1.RegisterRequest) 
 	if err := checkLevel(c.mapFeed.table(), "node "+req.GetMember().GetNodeId(), req.GetNewestLevel()); err != nil {
 		return nil, err
 	}
+	if err := compareHistory(c, &kringv1.HeartbeatRequest{
+		ClusterId: req.GetClusterId(), Id: req.GetMember().GetNodeId(), Decision: req.GetDecision(),
+	}); err != nil {
+		return nil, err
+	}
 	if id := req.GetMember().GetNodeId(); req.GetOnlyReplaces() && c.mapFeed.table().Member(ring.NodeID(id)) == nil {
 		return nil, kverr.Newf(kverr.WrongStore, "node %s was removed from the cluster: stop the process; to join as a new node, "+
 			"delete the data directory and start it again", id)
@@ -61,6 +66,11 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 	if err := c.checkDeciding(); err != nil {
 		return nil, err
 	}
+	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE {
+		if err := compareHistory(c, req); err != nil {
+			return nil, err
+		}
+	}
 	t := c.mapFeed.table()
 	if err := check(t, req); err != nil {
 		return nil, err
@@ -78,6 +88,7 @@ func (c *Coordinator) heartbeat(_ context.Context, req *kringv1.HeartbeatRequest
 		TableVersion: t.Version, LeaderId: c.cfg.ID, LeaderAddress: c.cfg.AdvertiseAddress, ClusterId: t.Settings.ClusterID,
 	}
 	resp.Access = c.newerAccess(req.GetAccessVersion())
+	tellHistory(c, req, resp)
 	if req.GetRole() == kringv1.HeartbeatRole_HEARTBEAT_ROLE_NODE {
 		resp.Handovers = c.handovers.Of(ring.Replica{Node: ring.NodeID(req.GetId()), Store: ring.StoreID(req.GetStoreId())})
 		resp.TransferLimits = c.moves.Limits(ring.NodeID(req.GetId()))

@@ -14,12 +14,16 @@ func (l *leader) planMoves(now time.Time) error {
 	if !t.Formed() || v == nil {
 		return nil
 	}
+	if l.witnesses.Finding().SetBack() { // an old map may name too few copies, or the wrong ones
+		return nil
+	}
 	control := l.machine.control()
 	in := &plan.Input{
 		Table: t, View: v, Preferred: l.preferredOf(t),
 		Out:       outOf(t, v, l.machine.memberTimes(), l.machine.sidelining(), l.cfg.OutAfter, l.beats.wall(t, now)),
 		Rebalance: weigh.Limits(control.Rebalance, control.Open), Held: plan.Held(&control, v), Bytes: l.sizes.estimator(l.beats.meanCopyOnDisk), Measured: l.sizes.measured(),
 		Weights: weigh.ForPlan(control.Weights, l.beats.wall(t, now)), HasClients: l.moves.HasClients(),
+		LightLoad: l.moves.LightLoad(),
 	}
 	took, err := l.planner.Refresh(in, time.Now)
 	if err != nil {

@@ -6,10 +6,8 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
-	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/concern"
 )
 
 const (
@@ -22,7 +20,6 @@ const (
 func (h *heartbeats) awaitNodes(ctx context.Context, table func() *ring.Table) error {
 	ctx, cancel := context.WithTimeout(ctx, spreadPatience)
 	defer cancel()
-	keepsOwn := func(c *kringv1.Concern) bool { return c.GetKind() == string(concern.SetBack) }
 	for version := table().Version; ; {
 		var lagging []string
 		for _, m := range table().Members {
@@ -31,7 +28,7 @@ func (h *heartbeats) awaitNodes(ctx context.Context, table func() *ring.Table) e
 			case gone:
 			case !heard || b.tableVersion < version:
 				lagging = append(lagging, string(m.Node))
-			case slices.ContainsFunc(b.concerns, keepsOwn):
+			case slices.ContainsFunc(b.concerns, isSetBack):
 				return kverr.Newf(kverr.Conflict, "node %s has later settings than the coordinators, and keeps its own: see kring status", m.Node)
 			}
 		}

@@ -55,6 +55,11 @@ func (n *Node) audit(ctx context.Context, method string, caller guard.Caller, er
 // learnAccess takes the list of tokens from an answer to a heartbeat.
 func (n *Node) learnAccess(answer *kringv1.HeartbeatResponse) {
 	before := n.access.Load()
+	if before == nil && answer.GetSetBack() { // the coordinators' list may have revoked tokens
+		if kept := n.knownAccess().GetList(); kept != nil {
+			answer.Access = kept
+		}
+	}
 	access.Learn(&n.access, answer)
 	if n.access.Load() != before {
 		wake(n.newAccess)

@@ -132,12 +132,12 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	e := s.engine
+	e, disks := s.engine, s.Lineage.Disks(s.Table(), req.GetStream())
 	defer e.endPause(req.GetHold())
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := e.now()
-	resp := &kringv1.BackupPositions{UnixMillis: int64(e.clock.millis(now))}
+	resp := &kringv1.BackupPositions{UnixMillis: int64(e.clock.millis(now)), Disks: disks}
 	if req.GetHold() != 0 {
 		held, ok := e.endHold(req.GetHold())
 		if !ok {

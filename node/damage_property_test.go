@@ -20,7 +20,7 @@ import (
 // fileKinds are patterns for the names of all files in a node's directory. The kinds with the most cases come more often.
 var fileKinds = []string{
 	"*.sst", "*.val", "*.log", "MANIFEST-*", "*.sst", "*.val", "*.log", "MANIFEST-*", "*.sst", "marker.*", "OPTIONS-*",
-	"IDENTITY STARTS SETTINGS RESTORED", "ACCESS CHECK DAMAGE SYNCED LOCK RESERVE README",
+	"IDENTITY STARTS SETTINGS RESTORED", "ACCESS HISTORY CHECK DAMAGE SYNCED LOCK RESERVE README",
 }
 
 // TestAnyDamage damages one file of a node. The seed chooses the kind of file, the damage, whether the node runs, and whether

@@ -80,6 +80,8 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		Standbys:              n.sidelinedCopies(),
 		RefusingPeers:         n.refusingPeers(),
 		CopySizes:             n.surveyor.Report(),
+		Decision:              n.lineage.Decision(),
+		Fence:                 ringpb.FromFence(n.fence.Obeyed()),
 	}
 	req.KeptUnixNanos, req.AccessVersion = n.engine.keptUnixNanos(), n.access.Load().Version()
 	if t := n.table.Load(); t != nil {
@@ -108,6 +110,7 @@ func (n *Node) heartbeat(ctx context.Context, req *kringv1.HeartbeatRequest) {
 		}
 		return
 	}
+	n.lineage.Learn(resp)
 	n.learnAccess(resp)
 	n.compareClocks(sent, n.engine.now(), resp.GetClocks())
 	n.heard.Store(&heard{at: time.Now(), version: resp.GetTableVersion(), behind: resp.GetBehind()})

@@ -19,6 +19,7 @@ import (
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/frozen"
 	"github.com/kringdb/kring/node/internal/integrity"
+	"github.com/kringdb/kring/node/internal/lineage"
 	"github.com/kringdb/kring/node/internal/listing"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
@@ -93,6 +94,7 @@ type Node struct {
 	accounts     *account.Book
 	backups      backupServer
 	fence        fence.Server
+	lineage      *lineage.Record
 	sending      sync.WaitGroup // snapshots that are being sent
 	// Bytes sent to joiners, and received as a joiner, since the start.
 	pacedSent, pacedReceived atomic.Uint64
@@ -149,7 +151,9 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.engine.changes, n.engine.joins, n.engine.receiver, n.engine.setBack = n.changer, n.joins, n.receiver, n.reportSetBack
 	n.engine.links.node = n
+	n.lineage = lineage.New(cfg.Store, n.log)
 	n.createSideJobs()
+	n.backups.Lineage = n.lineage
 	n.coordinators, err = client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: cfg.Seeds, DialOptions: cfg.DialOptions, Logger: n.log, ClusterID: cfg.Store.Identity().ClusterID,
 	})
@@ -249,6 +253,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever(n.joins.run)
 	forever(n.receiver.run)
 	forever(n.keepAccess)
+	forever(n.lineage.Run)
 	forever(n.delays.stalls.Run)
 	forever(n.probeDisk)
 	run(n.engine.expireLoop)

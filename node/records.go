@@ -81,6 +81,11 @@ func (n *Node) keepSettings(t *ring.Table) *ring.Table {
 	}
 	kept := n.cfg.Store.Settings()
 	next := role.Later(t.Settings, kept)
+	// The log of coordinators that were set back soon passes the revision. Restored ones have had this node's records.
+	restored := kept.Revision <= n.cfg.Store.TablesAbove()
+	if n.lineage.SetBack() && !restored {
+		next = role.WithRevised(next, kept)
+	}
 	behind := next != t.Settings
 	if was := n.coordinatorsBehind.Swap(behind); behind && !was {
 		n.log.Error("the coordinators have an older role or older settings of the cluster than this node, which keeps its own: if their "+

@@ -70,7 +70,7 @@ func (n *Node) register(ctx context.Context) error {
 	n.log.Info("registering", "store", fmt.Sprintf("%x", uint64(identity.Store)), "boot", identity.Boot)
 	_, before := n.cfg.Store.Starts()
 	req := &kringv1.RegisterRequest{Member: ringpb.FromMember(n.member()), ClusterId: identity.ClusterID, StartsBefore: before,
-		NewestLevel: ring.NewestLevel}
+		NewestLevel: ring.NewestLevel, Decision: n.lineage.Decision()}
 	resp, err := n.askRestored(ctx, req)
 	if err != nil {
 		return fmt.Errorf("node: the cluster refuses %s: %w", n.cfg.ID, err)

@@ -58,6 +58,7 @@ func Concerns(in *Input, waits []*kringv1.Wait) []*kringv1.Concern {
 	l.addPause(in)
 	l.addOutgrown(in.State.Table)
 	l.addStoppedBackups(in)
+	l.addLosses(in)
 	l.addOldJobs(in)
 	l.addUnsureSettings(in)
 	l.addFence(in)

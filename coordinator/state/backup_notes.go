@@ -26,6 +26,7 @@ func (s *State) noteBackup(now int64, c *kringv1.NoteBackupRequest) error {
 		// A moment in the future would silence the alert for old backups.
 		NewestUnixMillis: max(min(s.Backups.GetNewestUnixMillis(), now), min(c.GetBackupUnixMillis(), now)),
 		Restores:         slices.Clone(s.Backups.GetRestores()),
+		Losses:           noteLosses(s.Backups.GetLosses(), c.GetLosses()),
 	}
 	continuous, err := noteContinuous(Streams(s.Backups), now, c)
 	if err != nil {

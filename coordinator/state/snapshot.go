@@ -30,6 +30,7 @@ func Encode(s *State) ([]byte, error) {
 		Operations:               s.Operations.List, Rebalance: s.rebalance, MemberOverrides: EncodeOverrides(s.Overrides), Events: s.Events,
 		OperationsVersion: s.Operations.Version, LeavingCoordinators: encodeLeaving(s.Leaving), Restored: s.Restored,
 		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights, Standby: s.Standby,
+		Decisions: s.Decisions,
 	}
 	for i := range s.Table.Members {
 		id := s.Table.Members[i].Node
@@ -104,6 +105,7 @@ func (s *State) decodeControl(in *kringv1.CoordinatorSnapshot) error {
 	s.rebalance, s.Overrides, s.Events = in.GetRebalance(), decodeOverrides(in.GetMemberOverrides()), in.GetEvents()
 	s.Leaving, s.Restored, s.Access = decodeLeaving(in.GetLeavingCoordinators()), in.GetRestored(), in.GetAccess()
 	s.Backups, s.Sidelining, s.Weights, s.Standby = in.GetBackups(), in.GetSidelining(), in.GetWeights(), in.GetStandby()
+	s.Decisions = in.GetDecisions()
 	if s.rebalance == nil {
 		s.rebalance = &kringv1.Rebalance{}
 	}

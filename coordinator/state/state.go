@@ -42,6 +42,7 @@ type State struct {
 	Sidelining *kringv1.Sidelining
 	Weights    *kringv1.Weights     // nil: all partitions are equal; never modified
 	Standby    *kringv1.StandbyNote // nil: the cluster has never followed a backup; never modified
+	Decisions  decisions            // the newest ones, from cluster level 12 on
 	noting     noting
 }
 
@@ -128,6 +129,9 @@ func (s *State) Apply(index uint64, cmd *kringv1.CoordinatorCommand) (r Result, 
 		return Result{}, false
 	}
 	s.revise(index, before, restored)
+	if r.Err == nil {
+		s.record(index, cmd)
+	}
 	r.Version = s.Table.Version
 	return r, true
 }
@@ -273,6 +277,7 @@ func (s *State) Clone() *State {
 		Operations: operations{List: s.Operations.List, Tokens: maps.Clone(s.Operations.Tokens), Version: s.Operations.Version},
 		rebalance:  s.rebalance, Overrides: maps.Clone(s.Overrides), Leaving: maps.Clone(s.Leaving), Restored: s.Restored,
 		Access: s.Access, Backups: s.Backups, Sidelining: s.Sidelining, Weights: s.Weights, Standby: s.Standby,
-		Events: s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other
+		Decisions: slices.Clip(s.Decisions),
+		Events:    s.Events[:len(s.Events):len(s.Events)], // an append to one list is not visible in the other
 	}
 }

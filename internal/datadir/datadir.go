@@ -36,7 +36,7 @@ var marks = map[Role][]string{
 
 // early holds the files that a member may write before its identity file.
 var early = map[string]bool{
-	LockName: true, "RESERVE": true, "log": true, "data": true, "gossip-addresses": true, "ACCESS": true,
+	LockName: true, "RESERVE": true, "log": true, "data": true, "gossip-addresses": true, "ACCESS": true, "HISTORY": true,
 	"lost+found": true, // exists in the root of a mounted file system
 }
 

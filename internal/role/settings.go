@@ -8,6 +8,9 @@ import (
 // AgeLevel is the cluster level from which settings have a revision, and coordinators note the releases of appliers and continuous backups.
 const AgeLevel = 11
 
+// HistoryLevel is the cluster level from which coordinators keep their newest decisions, and notes of losses.
+const HistoryLevel = 12
+
 // UnsureSettings begins the event of restored coordinators that have found different settings of unknown age.
 const UnsureSettings = "the restored coordinators cannot tell which settings are the newest"
 

@@ -13,6 +13,8 @@ type membership struct {
 	fs         vfs.FS
 	dir        string
 	onSettings func(ring.Settings) error // called at the start, and before new settings are stored
+	// foundLogEnd is how far the log was durable when the store was opened (lineage.go).
+	foundLogEnd uint64
 
 	mu       sync.Mutex
 	identity Identity

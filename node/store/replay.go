@@ -55,7 +55,11 @@ func (d *disk) replay() error {
 	if err := d.dropPast(); err != nil { // on a full disk, the next segment needs the space
 		return err
 	}
-	return d.log.OpenSegment()
+	if err := d.log.OpenSegment(); err != nil {
+		return err
+	}
+	d.foundLogEnd = d.logEnd()
+	return nil
 }
 
 // recoverPartitions restores applied after the replay, and lists the partitions for Recovered.

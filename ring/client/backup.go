@@ -137,6 +137,7 @@ func (b Backups) positions(ctx context.Context, t *ring.Table, req *kringv1.GetP
 		mu.Lock()
 		defer mu.Unlock()
 		times, all.HeldMicros = append(times, resp.GetUnixMillis()), max(all.HeldMicros, resp.GetHeldMicros())
+		all.Disks = append(all.Disks, resp.GetDisks()...)
 		for _, p := range resp.GetPartitions() {
 			// The epoch rules out a primary that an operator has overridden, which may still have its lease.
 			if known := t.Partition(ring.PartitionID(p.GetPartition())); known != nil && p.GetEpoch() >= uint64(known.Epoch) {

@@ -81,6 +81,9 @@ const ReadOnly Kind = "read_only"
 // SettingsUnsure is a warning: restored coordinators could not tell which settings were the newest.
 const SettingsUnsure Kind = "settings_unsure"
 
+// LossHeld is a warning: the cluster has lost writes, and its backups keep the moment before that until its release.
+const LossHeld Kind = "loss_held"
+
 // StandbyBehind makes a standby degraded: it could not take over with the source's recent keys.
 const StandbyBehind Kind = "standby_behind"
 
@@ -88,7 +91,8 @@ var (
 	degrading = []Kind{DiskFull, CoordinatorDown, Raft, SetBack, NodePath, GatewayPath, StaleMap, CertificateInvalid, NotServing, Damaged, ValuesLost, CopiesDiffer, Locked, Sidelined,
 		StandbyBehind}
 	warnings = []Kind{DiskLow, Clock, Detour, CertificateExpires, Clash, Level, SharedMachine, SharedZone, ZoneUnknown, Quarantine, StopWaits, Slow, Overload, StreamStopped,
-		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound}
+		HotPartition, LargePartition, FewPartitions, BalancePaused, MovesOutrun, ReadOnly, SettingsUnsure, DiskBound,
+		LossHeld}
 )
 
 // Kinds returns all kinds of this release.

@@ -11,10 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"testing/synctest"
 	"time"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
@@ -115,6 +112,7 @@ func (p *protection) undergo(names ...string) {
 		p.standby.heal()
 	}
 	p.awaitStandby()
+	c.check(truth, !c.warns("loss_held"), "the status shows a loss, and each real one is released")
 	switches(p).try(c, switches(p).some(c.world, 100)...)
 }
 
@@ -229,19 +227,9 @@ func (p *protection) setDisksBack(c *cluster, begun func()) {
 	begun()
 	c.awaitRest()
 	defer c.hold(c.servers...)()
-	dirs, files := map[*server]string{}, map[*server]*vfs.MemFS{}
-	synctest.Wait() // no write to a real file is in progress
-	for _, s := range c.servers {
-		dirs[s], files[s] = s.dir, s.files.CrashClone(vfs.CrashCloneCfg{})
-		if s.role == identity.Coordinator {
-			dirs[s] = s.copyOfDir()
-		}
-	}
+	setBack := snapshot(c.servers...)
 	p.awaitSaved()
-	for _, s := range c.servers {
-		s.kill()
-		s.dir, s.files = dirs[s], files[s]
-	}
+	setBack()
 	c.setBack = true
 	c.last()
 	for _, s := range c.servers {

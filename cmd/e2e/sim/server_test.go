@@ -218,6 +218,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 		config := member.NodeConfig{
 			Common: common, Data: s.dir, Listen: s.address(grpcPort), Zone: s.zone, FS: p.nodeFiles(s.files), StoreSizes: c.shape.storeSizes,
 			Metrics: s.address(metricsPort),
+			History: c.shape.History,
 			Clock: func() replica.Time {
 				p.awaitResume()
 				return replica.Time(time.Since(c.began)) + 1

@@ -28,9 +28,10 @@ type unsaved struct {
 	tokens  *[]byte // as in SegmentHeader
 	fence   uint64  // as in tip
 	facts   archive.CutFacts
+	disks   archive.Disks
 }
 
-func (u *unsaved) bytes() int { return len(u.body) + positionBytes*(len(u.changed)+1) }
+func (u *unsaved) bytes() int { return len(u.body) + positionBytes*(len(u.changed)+len(u.disks)+1) }
 
 // outbox writes segments in order. An error leaves it as it was, so the caller may try again.
 type outbox struct {
@@ -174,7 +175,10 @@ func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
 		for id, p := range u.changed {
 			o.positions[id] = p
 		}
-		h := archive.SegmentHeader{Name: n.String(), Positions: u.changed, Tokens: u.tokens, ReadOnly: u.fence != 0, CutFacts: u.facts}
+		h := archive.SegmentHeader{
+			Name: n.String(), Positions: u.changed, Tokens: u.tokens, ReadOnly: u.fence != 0, Disks: u.disks,
+			CutFacts: u.facts,
+		}
 		if n.HasAllPositions() {
 			h.Positions = make(map[uint32]archive.Position, len(o.positions))
 			for id, p := range o.positions {

@@ -156,7 +156,7 @@ func (s *continuous) complete(ctx context.Context, c *cut) error {
 	}
 	facts := archive.CutFacts{Source: c.GetStandby().GetSourceUnixMillis(), TokenState: s.tokens.state(tokens, c.GetStandby().GetTokensStale())}
 	news := fence != t.fence || t.newTokens != nil || facts != t.facts
-	t.fence, t.facts = fence, facts
+	t.fence, t.facts, t.disks = fence, facts, archive.DisksAt(c.BackupPositions)
 	s.relays.Store(facts.Source != 0)
 	if c.force || news || t.unfinished || len(t.changed) > 0 || archive.TimeOf(t.moment).Sub(archive.TimeOf(t.written)) >= idleSegmentEvery {
 		if err := t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), false); err != nil {

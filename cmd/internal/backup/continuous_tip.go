@@ -19,6 +19,7 @@ type tip struct {
 
 	fence  uint64           // of the last cut, if the cluster was read-only; 0: it was not
 	facts  archive.CutFacts // of the last cut in this folder
+	disks  archive.Disks    // of the last cut
 	tokens *savedTokens     // the newest ones in this folder; nil: none
 
 	// The next segment.
@@ -41,7 +42,7 @@ func readTip(ctx context.Context, c *archive.Catalog, ch archive.Chain) (*tip, e
 		return nil, err
 	}
 	t := newTip(ch.Base.Manifest)
-	t.positions = cut.Positions
+	t.positions, t.disks = cut.Positions, cut.Disks
 	if cut.Last != (archive.SegmentName{}) {
 		t.pass(cut.Last)
 	}
@@ -76,7 +77,7 @@ func (t *tip) emit(to *outbox, keys crypt.PublicKeys, moment int64, partial bool
 	}
 	u.tokens, t.newTokens = t.newTokens, nil
 	if !partial {
-		u.fence, u.facts = t.fence, t.facts
+		u.fence, u.facts, u.disks = t.fence, t.facts, t.disks
 	}
 	to.add(u)
 	t.pages, t.bytes = nil, 0
@@ -91,7 +92,7 @@ func (t *tip) emitIdleTime(to *outbox, keys crypt.PublicKeys) error {
 		return nil
 	}
 	t.written = t.moment
-	return (&tip{moment: t.moment, fence: t.fence, facts: t.facts}).emit(to, keys, t.moment, false)
+	return (&tip{moment: t.moment, fence: t.fence, facts: t.facts, disks: t.disks}).emit(to, keys, t.moment, false)
 }
 
 // emitFolder makes the segments after the tip go into a new folder.

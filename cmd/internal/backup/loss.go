@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,18 +11,16 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
-	"github.com/kringdb/kring/ring"
 )
 
 // A backup compares the cluster with the newest moments of the target, before it copies and again before it completes. If the cluster
-// has lost a write that the target has, the manifest says so. Without evidence, there is no loss: after a long pause and a restart, no
-// log proves anything.
+// has lost a write that the target has, the manifest says so. If the logs no longer reach back, the histories of the disks
+// decide. Without evidence, there is no loss.
 
 // end is a newest moment of a target.
 type end struct {
 	archive.Point
 	archive.Cut
-	base *archive.Manifest
 }
 
 // ends returns the moments that may have writes which no other moment has: the end of the continuous backup, and the last backup.
@@ -40,8 +37,8 @@ func (r *taker) ends(ctx context.Context, c *archive.Catalog) (all []end, err er
 	}
 	last := intact[len(intact)-1]
 	alone := end{
-		Point: archive.Point{Moment: last.Moment, Backup: last.Moment}, base: last.Manifest,
-		Cut: archive.Cut{Positions: last.Manifest.Partitions, Source: last.Manifest.Source},
+		Point: archive.Point{Moment: last.Moment, Backup: last.Moment},
+		Cut:   archive.Cut{Positions: last.Manifest.Partitions, Source: last.Manifest.Source, Disks: last.Manifest.Disks},
 	}
 	ch, ok := c.LastChain()
 	switch {
@@ -50,16 +47,16 @@ func (r *taker) ends(ctx context.Context, c *archive.Catalog) (all []end, err er
 	case proven || !ok || ch.Base.State != archive.Complete:
 		return []end{alone}, nil
 	}
-	chained := end{base: ch.Base.Manifest}
+	var chained end
 	if chained.Point, err = c.NewestPoint(ctx, ch); err != nil {
 		return nil, err
 	}
 	if ch.Base != last && !chained.Moment.After(last.Moment) {
 		return []end{alone}, nil
 	}
-	chained.Cut, err = c.CutOf(ctx, chained.Point, chained.base)
+	chained.Cut, err = c.CutOf(ctx, chained.Point, ch.Base.Manifest)
 	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, target.ErrArchived) { // the moments before the damage still count
-		chained.Cut, err = c.CutOf(ctx, archive.Point{}, chained.base)
+		chained.Cut, err = c.CutOf(ctx, archive.Point{}, ch.Base.Manifest)
 	}
 	if ch.Base == last {
 		return []end{chained}, err
@@ -77,9 +74,16 @@ func (r *taker) findLosses(ctx context.Context, c *archive.Catalog) (found bool,
 	if err != nil {
 		return false, err
 	}
+	r.compared = at
 	for _, e := range ends {
 		known := slices.ContainsFunc(r.losses, func(l archive.Loss) bool { return l.Before.Equal(e.Moment) })
-		if known || archive.Listed(c.Sizes, archive.ReleaseMarker(e.Moment)) || at.GetClusterId() != r.id || len(at.GetPartitions()) != len(e.Positions) {
+		if known || at.GetClusterId() != r.id || len(at.GetPartitions()) != len(e.Positions) {
+			continue
+		}
+		switch released, err := r.stillReleased(ctx, c, e.Moment); {
+		case err != nil:
+			return false, err
+		case released:
 			continue
 		}
 		kind, err := r.compare(ctx, e, at)
@@ -118,7 +122,7 @@ func (r *taker) compare(ctx context.Context, e end, at *kringv1.BackupPositions)
 		unproven.CompareAndSwap(false, !proven)
 		return err
 	})
-	if err == nil && (differs.Load() || unproven.Load() && r.forgotten(e, at)) {
+	if err == nil && (differs.Load() || unproven.Load() && e.Disks.RolledBack(at)) {
 		kind = archive.Rollback
 	}
 	return kind, err
@@ -153,29 +157,6 @@ func (r *taker) askLog(ctx context.Context, mark *kringv1.BackupMark, at *kringv
 	}
 }
 
-// forgotten reports whether all nodes have restarted since an end, and the coordinators do not remember it although no operator has restored
-// them. Their disks were then probably set back together.
-func (r *taker) forgotten(e end, at *kringv1.BackupPositions) bool {
-	restored := ring.Epoch(at.Partitions[0].GetEpoch()).Restores() != e.Positions[0].Restores
-	if restored || !e.base.Starts.AllEnded(r.starts) || e.Moment.UnixMilli() > at.GetUnixMillis() {
-		return false
-	}
-	notes, err := r.notes()
-	if err != nil {
-		r.Say(fmt.Sprintf("cannot ask the coordinators whether disks were set back: %v", err))
-		return false
-	}
-	remembered := max(notes.GetNewestUnixMillis(), notes.GetStreamUnixMillis())
-	for _, n := range notes.GetStreams() {
-		remembered = max(remembered, n.GetSavedUnixMillis())
-	}
-	wanted := e.Moment
-	if notes.GetStreamUnixMillis() == 0 { // an operator may have abandoned the continuous backup
-		wanted = e.Backup
-	}
-	return archive.TimeOf(remembered).Before(wanted.Add(-archive.ClockSlack))
-}
-
 // noteLossEarly saves a loss in the checkpoint, because the logs that show it may be gone when a later run completes the backup.
 func (r *taker) noteLossEarly(ctx context.Context, w *writer, c *archive.Catalog) error {
 	found, err := r.findLosses(ctx, c)
@@ -191,19 +172,4 @@ func (r *taker) addLosses(ctx context.Context, m *archive.Manifest, c *archive.C
 	_, err := r.findLosses(ctx, c)
 	m.Losses = slices.DeleteFunc(archive.Held(r.losses, c.Sizes), func(l archive.Loss) bool { return l.Source != 0 && m.Source >= l.Source })
 	return err
-}
-
-// Release ends the hold on the last moment before a loss, and reports whether the target has held it. It may be repeated. If the target
-// holds nothing, it accepts any moment before the last backup, because a standby may have found a loss that no backup records.
-func Release(ctx context.Context, t target.Target, o archive.Common, before time.Time) (held bool, _ error) {
-	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
-	if err != nil || archive.Listed(c.Sizes, archive.ReleaseMarker(before)) {
-		return false, err
-	}
-	losses := c.Held()
-	held = slices.ContainsFunc(losses, func(l archive.Loss) bool { return l.Before.Equal(before) })
-	if !held && (len(losses) > 0 || c.Last() == nil || !before.Before(c.Last().Moment)) {
-		return false, fmt.Errorf("%s has %w that holds the moment %s: 'kring backup list' shows the held moments", t, archive.ErrNoBackup, archive.Stamp(before))
-	}
-	return held, archive.PutOnce(ctx, t, archive.ReleaseMarker(before), nil)
 }

@@ -36,17 +36,17 @@ func TestMergeAfterALossNamesTheMomentThatHasTheKeys(t *testing.T) {
 	require.Equal(t, keys, c.values())
 	require.Len(t, result.Held, 1)
 
-	_, err = Release(t.Context(), to, quiet, before.Add(-time.Second))
+	_, err = Release(t.Context(), nil, to, quiet, before.Add(-time.Second))
 	require.ErrorIs(t, err, archive.ErrNoBackup)
-	_, err = Release(t.Context(), to, quiet, before)
+	_, err = Release(t.Context(), nil, to, quiet, before)
 	require.NoError(t, err)
 	o.At = time.Time{}
 	_, err = readback.Restore(t.Context(), c, to, o)
 	require.NoError(t, err)
 }
 
-// TestLogsThatProveNothingShowALossOnlyIfTheCoordinatorsHaveForgottenTheBackup has logs that are longer than before, and trimmed.
-func TestLogsThatProveNothingShowALossOnlyIfTheCoordinatorsHaveForgottenTheBackup(t *testing.T) {
+// TestLogsThatProveNothingShowALossOnlyIfTheDisksWereSetBack has logs that are longer than before, and trimmed.
+func TestLogsThatProveNothingShowALossOnlyIfTheDisksWereSetBack(t *testing.T) {
 	for _, kind := range []string{"", archive.Rollback} {
 		c, to := newModel("source", 3, 1), newMemory()
 		c.churn(50)
@@ -54,6 +54,7 @@ func TestLogsThatProveNothingShowALossOnlyIfTheCoordinatorsHaveForgottenTheBacku
 		c.churn(5)
 		take(t, c, to)
 		c.restart()
+		c.newest = 0 // the coordinators have not heard of the backup
 		if kind != "" {
 			c.setBack(old)
 		}
@@ -130,7 +131,7 @@ func TestLossStaysHeldAfterTheClockWasBehind(t *testing.T) {
 		pruned, err := Prune(t.Context(), c, to, quiet, Retention{Last: 1}, true)
 		require.NoError(t, err)
 		require.Equal(t, kept, pruned.Kept)
-		_, err = Release(t.Context(), to, quiet, before)
+		_, err = Release(t.Context(), nil, to, quiet, before)
 		require.NoError(t, err)
 	}
 }
@@ -151,5 +152,29 @@ func TestFailoverFromACopyWithoutHistoryIsNoLoss(t *testing.T) {
 			}
 		}
 		require.Empty(t, take(t, c, to).Follows)
+	}
+}
+
+func TestReleaseBeforeTheNextBackup(t *testing.T) {
+	for _, again := range []bool{false, true} {
+		c, to := backedUp(t)
+		at := archive.TimeOf(c.millis)
+		_, err := Release(t.Context(), c, to, quiet, at)
+		require.ErrorContains(t, err, "shows no loss")
+		c.recover(0)
+		_, err = Release(t.Context(), nil, to, quiet, at)
+		require.ErrorContains(t, err, "take a backup first")
+		for _, first := range []bool{true, false} {
+			held, err := Release(t.Context(), c, to, quiet, at)
+			require.NoError(t, err)
+			require.Equal(t, first, held)
+		}
+		if again {
+			c.recover(1)
+		}
+		require.Equal(t, again, take(t, c, to).Follows != "")
+		held, err := Release(t.Context(), nil, to, quiet, at)
+		require.NoError(t, err)
+		require.Equal(t, again, held)
 	}
 }

@@ -132,6 +132,9 @@ type model struct {
 	pages    int    // of keys
 	restored int    // records
 
+	starts []*kringv1.DiskStart // of its only disk, after the first
+	logEnd uint64
+
 	run, epoch uint64 // of all primaries
 	steady     bool   // only exact positions take time
 	noMarks    bool   // like the nodes of an older release
@@ -155,6 +158,8 @@ type disks struct {
 	notes  map[string]*kringv1.RestoreNote
 	newest int64
 	epoch  uint64
+	starts []*kringv1.DiskStart
+	logEnd uint64
 }
 
 func cloneLogs(logs []modelLog) []modelLog {
@@ -166,12 +171,13 @@ func cloneLogs(logs []modelLog) []modelLog {
 }
 
 func (m *model) snapshot() disks {
-	return disks{cloneLogs(m.logs), maps.Clone(m.notes), m.newest, m.epoch}
+	return disks{cloneLogs(m.logs), maps.Clone(m.notes), m.newest, m.epoch, slices.Clip(m.starts), m.logEnd}
 }
 
 // setBack starts the cluster from a snapshot. It then uses the same epochs and sequence numbers again.
 func (m *model) setBack(d disks) {
 	m.logs, m.notes, m.newest, m.epoch = cloneLogs(d.logs), maps.Clone(d.notes), d.newest, d.epoch
+	m.starts, m.logEnd = d.starts, d.logEnd
 	m.restart()
 }
 
@@ -185,6 +191,7 @@ func (m *model) recover(partition int) {
 
 func (m *model) restart() {
 	m.run++
+	m.starts = append(m.starts, &kringv1.DiskStart{BootCount: uint64(len(m.starts) + 1), StartId: m.run, LogEnd: m.logEnd})
 	m.failOver()
 }
 
@@ -196,6 +203,7 @@ func (m *model) failOver() {
 }
 
 func (m *model) append(l *modelLog, r *record) {
+	m.logEnd++
 	l.entries = append(l.entries, modelEntry{l.last() + 1, m.random.Uint64() | 1, m.epoch, r})
 }
 
@@ -310,6 +318,10 @@ func (m *model) Positions(_ context.Context, exact bool) (*kringv1.BackupPositio
 		m.moments[m.millis] = m.values()
 	}
 	at := &kringv1.BackupPositions{ClusterId: m.id, UnixMillis: m.millis}
+	if !m.noMarks {
+		starts := append([]*kringv1.DiskStart{{}}, m.starts...)
+		at.Disks = []*kringv1.DiskHistory{{Starts: starts, LogEnd: m.logEnd, Copies: 1}}
+	}
 	for id, l := range m.logs {
 		at.Partitions = append(at.Partitions, m.position(uint32(id), l.last()))
 	}

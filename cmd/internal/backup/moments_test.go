@@ -340,7 +340,7 @@ func (w *world) release(s *shelf) {
 		return
 	}
 	for _, l := range losses {
-		_, err := Release(w.t.Context(), s, quiet, l.Before)
+		_, err := Release(w.t.Context(), nil, s, quiet, l.Before)
 		require.NoError(w.t, err)
 		s.held = slices.DeleteFunc(s.held, func(moment int64) bool { return moment == l.Before.UnixMilli() })
 	}

@@ -366,7 +366,7 @@ func (h *history) release() {
 	losses, err := readback.Held(h.t.Context(), h.to, quiet)
 	require.NoError(h.t, err)
 	for _, l := range losses {
-		held, err := Release(h.t.Context(), h.to, quiet, l.Before)
+		held, err := Release(h.t.Context(), nil, h.to, quiet, l.Before)
 		require.NoError(h.t, err)
 		require.True(h.t, held)
 	}

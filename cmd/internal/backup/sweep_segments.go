@@ -11,8 +11,8 @@ import (
 )
 
 // standbyGrace is how long a continuous backup keeps a folder after the next one has begun, whatever the retention says. A standby
-// may not have read its last segments yet.
-const standbyGrace = 10 * time.Minute
+// may not have read its last segments yet, and a replica of the target may receive them 15 minutes late.
+const standbyGrace = 20 * time.Minute
 
 // sweepSegments deletes the folders of segments that no remaining backup leads to. It reads the manifests after the markers,
 // because a continuous backup writes them in the opposite order.

@@ -54,6 +54,8 @@ type taker struct {
 	notes   func() (*kringv1.BackupNotes, error)
 	losses  []archive.Loss // that are held, and that this backup has found
 	deleted int
+
+	compared *kringv1.BackupPositions // by the last search for losses; nil: there was none
 }
 
 func newTaker(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions) *taker {
@@ -73,6 +75,7 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	}
 	if err == nil {
 		w.m.Folder, w.m.Source = o.atCut.folderID(), at.GetStandby().GetSourceUnixMillis()
+		w.m.Disks = archive.DisksAt(at)
 		err = r.addLosses(ctx, w.m, before)
 	}
 	if err == nil {
@@ -204,7 +207,12 @@ func (r *taker) cleanUp(ctx context.Context, w *writer) error {
 			r.Say(fmt.Sprintf("later backups ignore a file that stays: %v", err))
 		}
 	}
-	r.notes = archive.NoteOnce(ctx, r.cluster, &kringv1.NoteBackupRequest{BackupUnixMillis: w.m.Moment.UnixMilli()})
+	note := &kringv1.NoteBackupRequest{BackupUnixMillis: w.m.Moment.UnixMilli()}
+	var err error
+	if note.Losses, err = lossReport(ctx, r.target, w.m.Losses, w.m.Floors()); err != nil {
+		r.Say(fmt.Sprintf("kring status may not show the held moments: %v", err))
+	}
+	r.notes = archive.NoteOnce(ctx, r.cluster, note)
 	if _, err := r.notes(); err != nil {
 		r.Say(fmt.Sprintf("the backup is complete, but the coordinators have not noted it (%v): kring status and the metrics do not "+
 			"show it, and old backups stay", err))

@@ -23,7 +23,8 @@ const (
 	batchBytes      = 1 << 20 // the last record may exceed it
 	maxProblemBytes = 512
 	// transferLasts is how long a copy of a target may lack segments that lead to a backup which it has.
-	transferLasts = time.Minute
+	// The replication of an S3 bucket may take 15 minutes.
+	transferLasts = 20 * time.Minute
 )
 
 type record = kringv1.BackupRecord

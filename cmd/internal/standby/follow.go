@@ -95,8 +95,7 @@ func prepare(ctx context.Context, c Cluster, source Source, o Options) (*kringv1
 
 // mayPass reports whether an applier that starts should wait for the end of its target's error. Otherwise an argument is probably wrong.
 func mayPass(err error, s *kringv1.FenceState) bool {
-	return errors.Is(err, readback.ErrFirstBackup) ||
-		fenceOf(s).Standby() && !errors.Is(err, crypt.ErrWrongKey) && !errors.Is(err, readback.ErrNotContinuous)
+	return errors.Is(err, readback.ErrNotContinuous) || fenceOf(s).Standby() && !errors.Is(err, crypt.ErrWrongKey)
 }
 
 // closeEmpty makes an empty cluster read-only. Only then is it certain that the cluster has no keys.

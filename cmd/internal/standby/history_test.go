@@ -190,7 +190,7 @@ func (h *history) release(s *operated) {
 		moment, err := time.Parse(time.RFC3339, words[2])
 		require.NoError(h.t, err)
 		h.locked(func() { done[words[2]], s.recovered = true, nil })
-		if _, err := backup.Release(h.t.Context(), reached{s.target, p}, p.common("release"), moment); !errors.Is(err, archive.ErrNoBackup) {
+		if _, err := backup.Release(h.t.Context(), nil, reached{s.target, p}, p.common("release"), moment); !errors.Is(err, archive.ErrNoBackup) {
 			require.NoError(h.t, err)
 		}
 	}

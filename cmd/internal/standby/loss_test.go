@@ -31,7 +31,7 @@ func (p *pair) releaseAsPrinted() {
 	moment, err := time.Parse(time.RFC3339, words[2])
 	require.NoError(p.t, err)
 	c := &process{site: p.source}
-	_, err = backup.Release(p.t.Context(), reached{p.target, c}, c.common("release"), moment)
+	_, err = backup.Release(p.t.Context(), nil, reached{p.target, c}, c.common("release"), moment)
 	require.NoError(p.t, err)
 }
 
@@ -66,7 +66,7 @@ func TestStandbyFollowsAReleasedLoss(t *testing.T) {
 					p.target.change(func() { clear(p.target.files) })
 				}
 				p.source.startBackup(backup.Retention{Last: 1}, time.Hour, false)
-				pass(2 * transferLasts)
+				pass(transferLasts + time.Minute)
 				require.Equal(t, keys, p.standby.has())
 
 				late := p.newSite("late", 2, ring.NewestLevel)
@@ -95,13 +95,14 @@ func TestManifestThatArrivesBeforeItsSegmentsCausesNoLoad(t *testing.T) {
 				p.standby.startApplier(replica)
 				p.saving.kill()
 				p.source.startBackup(backup.Retention{}, 4*time.Second, false)
-				for _, delay := range []int{20, 20, 20, 20, 2 * int(transferLasts/time.Second)} {
+				for _, delay := range []time.Duration{0, 0, 0, 15 * time.Minute, transferLasts + 2*time.Minute} {
 					p.requireLoads(1)
-					for range delay {
+					for range 20 {
 						p.source.write()
 						pass(time.Second)
 						copyAllBut(late)
 					}
+					pass(delay)
 					settle()
 					copyAllBut("nothing")
 					settle()
@@ -117,13 +118,13 @@ func TestFutureStandbyIsClosedBeforeTheFirstBackup(t *testing.T) {
 	inWorld(t, 1, func(w *world) {
 		source, standby := w.newSite("source", 2, ring.NewestLevel), w.newSite("standby", 2, ring.NewestLevel)
 		source.write()
-		require.ErrorContains(w.t, standby.startApplier(source.target).wait(), "\nkring readonly off")
+		standby.startApplier(source.target)
+		pass(time.Minute)
 		w.locked(func() { require.False(w.t, standby.churn()) })
 		require.ErrorIs(w.t, source.startApplier(standby.target).wait(), errHasKeys)
 		source.write()
 
 		source.target.change(func() { source.target.files["streamer"] = nil })
-		standby.startApplier(source.target)
 		pass(2 * time.Minute)
 		source.startBackup(backup.Retention{}, time.Hour, false)
 		settle()

@@ -60,6 +60,8 @@ func compressOnce(t *testing.T) {
 func inWorld(t *testing.T, seed uint64, test func(*world)) {
 	compressed.Do(func() { compressOnce(t) })
 	synctest.Test(t, func(t *testing.T) {
+		// The IDs of folders rise within a process, and pruning reads their times.
+		pass(time.Until(archive.Folder{ID: archive.NewFolderID()}.Began()))
 		w := newWorld(t, seed)
 		t.Cleanup(func() {
 			w.running.Wait()

@@ -3,11 +3,15 @@ package core
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/role"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
+	"github.com/kringdb/kring/ring/ringpb"
 )
 
 // Client is a Backend together with the optional interfaces that are released. If the Backend lacks one, the calls of that
@@ -20,6 +24,8 @@ type Client struct {
 	PrefixDeleter
 	KeyWatcher
 	BackupCalls
+
+	obeyed atomic.Pointer[kringv1.Fence] // by the nodes, while the coordinators are set back; otherwise nil
 }
 
 func newClient(b Backend) *Client {
@@ -88,10 +94,10 @@ func (c *Client) Level() (level uint32, known bool) {
 	return table.Settings.Level, true
 }
 
-// Fence returns the fence of the gateway's partition map. It is only a hint: the nodes decide about each write.
+// Fence returns the latest fence that the gateway knows. It is only a hint: the nodes decide about each write.
 func (c *Client) Fence() ring.Fence {
 	if table := c.Table(); table != nil {
-		return table.Settings.Fence
+		return role.Newer(ringpb.ToFence(c.obeyed.Load()), table.Settings.Fence)
 	}
 	return ring.Fence{}
 }

@@ -70,6 +70,7 @@ func (c *Core) beatOnce(ctx context.Context) bool {
 		return false
 	}
 	c.LearnAccess(resp)
+	c.Client.obeyed.Store(resp.GetFence())
 	c.latencies.answered()
 	return true
 }

@@ -60,6 +60,14 @@ func (g *Gate) Set(mapped, kept ring.Fence) {
 	}
 }
 
+// Obeyed returns the present fence. Before the first Set, it returns the zero value.
+func (g *Gate) Obeyed() ring.Fence {
+	if p := g.current.Load(); p != nil {
+		return p.fence
+	}
+	return ring.Fence{}
+}
+
 func ended(p *Pass) bool { return p.writes.Load() == 0 }
 
 // Hear takes the result of a peer's Tell. A handover can make a node primary before its partition map arrives. If the node was cut

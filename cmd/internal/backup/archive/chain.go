@@ -204,6 +204,7 @@ func Interrupted(err error, lastGood time.Time) error {
 
 // Cut is what a target knows of the logs after a backup or a segment.
 type Cut struct {
+	Disks     Disks
 	Positions []Position
 	Last      SegmentName // zero: the cut is that of the backup
 	Source    int64       // as in CutFacts
@@ -224,7 +225,8 @@ func (c *Catalog) CutAfter(ctx context.Context, ch Chain, wanted SegmentName) (C
 			break
 		}
 	}
-	cut := Cut{Positions: slices.Clone(ch.Base.Manifest.Partitions), Source: ch.Base.Manifest.Source}
+	base := ch.Base.Manifest
+	cut := Cut{Positions: slices.Clone(base.Partitions), Source: base.Source, Disks: base.Disks}
 	for _, n := range recent {
 		s, err := ReadSegment(ctx, c.Target, n, len(cut.Positions))
 		if err != nil {
@@ -234,6 +236,9 @@ func (c *Catalog) CutAfter(ctx context.Context, ch Chain, wanted SegmentName) (C
 			cut.Positions[id] = p
 		}
 		cut.Last, cut.Source = n, s.Source
+		if len(s.Disks) > 0 {
+			cut.Disks = s.Disks
+		}
 	}
 	return cut, nil
 }
@@ -241,7 +246,7 @@ func (c *Catalog) CutAfter(ctx context.Context, ch Chain, wanted SegmentName) (C
 // CutOf returns the cut of a point. m is the manifest of its backup.
 func (c *Catalog) CutOf(ctx context.Context, p Point, m *Manifest) (Cut, error) {
 	if p.Last == (SegmentName{}) {
-		return Cut{Positions: m.Partitions, Source: m.Source}, nil
+		return Cut{Positions: m.Partitions, Source: m.Source, Disks: m.Disks}, nil
 	}
 	return c.CutAfter(ctx, p.Chain, p.Last)
 }

@@ -57,22 +57,29 @@ func (l Loss) ReleaseCommand(location string) string {
 
 // Advice says what an operator can do about the loss. Each command has a line of its own.
 func (l Loss) Advice(location string) string {
-	return fmt.Sprintf("To bring the missing keys back into that cluster, run:\n%s\nAfter that, or to do without them, let pruning and standbys continue:\n%s",
+	return fmt.Sprintf("To bring the missing keys back into that cluster, run:\n%s\nAfter that, or to do without them, "+
+		"let pruning and standbys continue. Standbys then delete the keys that the source lacks:\n%s",
 		l.RestoreCommand(location), l.ReleaseCommand(location))
 }
 
 // ReleaseMarker returns the name of the file that releases the loss of a moment.
 func ReleaseMarker(before time.Time) string { return fmt.Sprint(ReleasedPrefix, before.UnixMilli()) }
 
-// ReleasedSince reports whether a listing has the marker of a release for a moment from since on.
-func ReleasedSince(sizes map[string]int64, since time.Time) bool {
+// Released returns the released moments of a listing in Unix milliseconds, oldest first.
+func Released(sizes map[string]int64) (all []int64) {
 	for name := range sizes {
 		millis, err := strconv.ParseInt(strings.TrimPrefix(name, ReleasedPrefix), 10, 64)
-		if err == nil && name == ReleaseMarker(TimeOf(millis)) && millis >= since.UnixMilli() {
-			return true
+		if err == nil && name == ReleaseMarker(TimeOf(millis)) {
+			all = append(all, millis)
 		}
 	}
-	return false
+	slices.Sort(all)
+	return all
+}
+
+// ReleasedSince reports whether a listing has the marker of a release for a moment from since on.
+func ReleasedSince(sizes map[string]int64, since time.Time) bool {
+	return slices.ContainsFunc(Released(sizes), func(millis int64) bool { return millis >= since.UnixMilli() })
 }
 
 // Held returns the losses that a listing has no marker of a release for.

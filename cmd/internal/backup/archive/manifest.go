@@ -54,6 +54,7 @@ type Manifest struct {
 	Files      []File     `json:"files"`
 	Partitions []Position `json:"partitions"`
 	Starts     Starts     `json:"starts,omitempty"`
+	Disks      Disks      `json:"disks,omitempty"`
 	PublicKeys []string   `json:"public_keys,omitempty"`   // to which it is encrypted, sorted
 	Settings   []byte     `json:"settings,omitempty"`      // SavedSettings, stored like a page
 	HasTokens  bool       `json:"has_tokens,omitempty"`    // in Settings

@@ -66,6 +66,7 @@ type SegmentHeader struct {
 	Positions map[uint32]Position `json:"positions"`           // after this segment, of the partitions that have changed
 	Tokens    *[]byte             `json:"tokens,omitempty"`    // an AccessList, stored like a page; nil: no change
 	ReadOnly  bool                `json:"read_only,omitempty"` // at its cut, the cluster was read-only, and all writes had ended
+	Disks     Disks               `json:"disks,omitempty"`     // at its cut; empty: as in the segment before
 	CutFacts
 }
 

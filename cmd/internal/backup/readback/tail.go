@@ -20,9 +20,6 @@ var ErrGap = errors.New("the continuous backup has a gap")
 // ErrNotContinuous means that a target has no moment of a continuous backup.
 var ErrNotContinuous = errors.New("has no continuous backup")
 
-// ErrFirstBackup is ErrNotContinuous for a target in which a continuous backup has begun.
-var ErrFirstBackup = fmt.Errorf("%w yet, because its first backup is not complete", ErrNotContinuous)
-
 // Place is the place after a segment.
 type Place = kringv1.SegmentPlace
 
@@ -114,7 +111,7 @@ func (t *Tail) readNewest(ctx context.Context, sizes map[string]int64) (*archive
 	case err != nil:
 		return nil, err
 	case len(claims) > 0:
-		return nil, fmt.Errorf("%s %w", t.target, ErrFirstBackup)
+		return nil, fmt.Errorf("%s %w yet, because its first backup is not complete", t.target, ErrNotContinuous)
 	}
 	return nil, fmt.Errorf("%s %w: run 'kring backup TARGET --continuous' at the source, and wait for its first backup", t.target, ErrNotContinuous)
 }

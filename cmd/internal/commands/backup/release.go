@@ -11,11 +11,13 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const backupReleaseHelp = `Release the last moment before a loss. A loss is a 'kring recover', or a rollback of disks. The next backup finds it, and
-holds the last MOMENT before it: pruning keeps that moment, and standbys stop there. 'kring backup list' shows it.
+const backupReleaseHelp = `Release the last moment before a loss. A loss is a 'kring recover', or a rollback of disks. The target holds the last
+MOMENT before it: pruning keeps that moment, and standbys stop there. 'kring status' and 'kring backup list' show it.
+The time that 'kring recover' has printed works too.
 
 First restore the keys that you need. After the release, pruning may delete the moment. Standbys load the source's
-present state, and DELETE the keys that it lacks. No cluster and no secret key is needed.`
+present state, and DELETE the keys that it lacks. No secret key is needed. The command updates the status of the
+cluster at --addr. It needs that cluster only if no backup has followed the loss yet.`
 
 func newBackupRelease() *cobra.Command {
 	var f targetFlags
@@ -24,18 +26,24 @@ func newBackupRelease() *cobra.Command {
 		Example: "  kring backup release s3://backups/kring 2026-03-01T04:00:00.125Z", Args: cli.Arguments(1, 2, "a TARGET and a MOMENT"),
 	}
 	f.register(cmd)
-	timeout := cmd.Flags().Duration("timeout", cli.WaitTimeout, "how long to wait for one file")
+	var client cli.ClientFlags
+	client.RegisterWith(cmd, cli.WaitTimeout)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		moment, ok := parseDate(args[len(args)-1], zonedLayouts)
 		if !ok {
 			return exit.Usagef("%q is no MOMENT: give a held one from 'kring backup list', after the TARGET", args[len(args)-1])
 		}
-		t, err := f.openExisting(args[:len(args)-1], *timeout)
+		t, err := f.openExisting(args[:len(args)-1], client.Timeout)
 		if err != nil {
 			return err
 		}
+		c, err := client.Open()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
 		ctx, common, end := f.begin(cmd.Context(), cmd.ErrOrStderr())
-		held, err := backup.Release(ctx, t, common, moment)
+		held, err := backup.Release(ctx, newBackupCluster(&client, c, f.parallel), t, common, moment)
 		end()
 		if errors.Is(err, archive.ErrNoBackup) {
 			return exit.With(exit.NotFound, err)

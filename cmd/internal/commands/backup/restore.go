@@ -207,7 +207,8 @@ func describeRestored(r *readback.Restored, o *readback.RestoreOptions) string {
 		text += fmt.Sprintf("\nthis cluster can continue the backups in %s; its first one is full", r.Target)
 	}
 	for _, l := range r.Held {
-		text += "\nthis is the last moment before a loss. When the cluster has all keys that it needs, let pruning and standbys continue:\n" +
+		text += "\nthis is the last moment before a loss. When the cluster has all keys that it needs, " +
+			"let pruning and standbys continue. Standbys then delete the keys that the source lacks:\n" +
 			l.ReleaseCommand(r.Target)
 	}
 	return text

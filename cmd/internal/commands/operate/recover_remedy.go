@@ -56,5 +56,6 @@ func wayBack(c *api.Cluster, nodes []api.Node, offline *api.Offline, now time.Ti
 	}
 	return fmt.Sprintf("%s (an encrypted backup also needs --decrypt-with):\nkring restore %s --merge --at %s\n"+
 		"that also revives keys that were deleted since, and replaces no older value; see 'kring restore --help'\n"+
-		"pruning keeps that moment, and standbys stop there, until 'kring backup release'", intro, location, archive.Stamp(at))
+		"pruning keeps that moment, and standbys stop there, until 'kring backup release' with the same target and time",
+		intro, location, archive.Stamp(at))
 }

@@ -1,0 +1,131 @@
+// Package lineage keeps a node's evidence of the cluster's history. The coordinators' newest decision shows a leader
+// that its state was set back. The place in the log at which each start began shows a backup that this disk was.
+package lineage
+
+import (
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/node/store"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/ring"
+)
+
+const (
+	maxStarts = 64
+	keepEvery = time.Second // at most, because moves cause many decisions
+)
+
+// Disk is what a Record needs of a store. With any other store, it keeps only the decision, in memory.
+type Disk interface {
+	// Lineage returns what KeepLineage has stored last; nil: nothing.
+	Lineage() ([]byte, error)
+	// KeepLineage returns when b is durable.
+	KeepLineage(b []byte) error
+	// LogEnds returns how far the log was durable at this start, and how far it is now. Neither ever falls.
+	LogEnds() (found, now uint64)
+}
+
+// Record is the evidence of one node. It is safe for concurrent use.
+type Record struct {
+	disk     Disk // may be nil
+	log      *slog.Logger
+	self     ring.Replica
+	starts   []*kringv1.DiskStart
+	decision atomic.Pointer[kringv1.Decision]
+	setBack  atomic.Bool
+	changed  chan struct{} // capacity 1
+}
+
+// New reads the record of a store, and adds the present start.
+func New(s store.Store, log *slog.Logger) *Record {
+	id := s.Identity()
+	r := &Record{log: log, self: ring.Replica{Node: id.Node, Store: id.Store}, changed: make(chan struct{}, 1)}
+	disk, ok := s.(Disk)
+	if !ok {
+		return r
+	}
+	var kept kringv1.NodeHistory
+	b, err := disk.Lineage()
+	if err == nil {
+		err = proto.Unmarshal(b, &kept)
+	}
+	if err != nil {
+		log.Warn("the history on the disk is unreadable, and begins again", "error", err)
+	} else if kept.GetStoreId() == uint64(id.Store) {
+		r.starts = kept.Starts[max(len(kept.Starts)+1-maxStarts, 0):]
+		r.decision.Store(kept.GetDecision())
+	}
+	start, _ := s.Starts()
+	found, _ := disk.LogEnds()
+	r.disk, r.starts = disk, append(r.starts, &kringv1.DiskStart{BootCount: id.Boot, StartId: start, LogEnd: found})
+	r.changed <- struct{}{}
+	return r
+}
+
+// Run stores each change until ctx ends, and then the last one. Heartbeats do not wait for the disk.
+func (r *Record) Run(ctx context.Context) {
+	for r.disk != nil && (ctx.Err() == nil || len(r.changed) > 0) {
+		select {
+		case <-ctx.Done():
+		case <-r.changed:
+			r.keep()
+			backoff.Pause(ctx, keepEvery)
+		}
+	}
+}
+
+func (r *Record) keep() {
+	b, err := proto.Marshal(&kringv1.NodeHistory{StoreId: uint64(r.self.Store), Starts: r.starts, Decision: r.Decision()})
+	if err == nil {
+		err = r.disk.KeepLineage(b)
+	}
+	if err != nil {
+		r.log.Warn("could not keep the history on the disk", "error", err)
+	}
+}
+
+// Decision returns the coordinators' newest decision that this node has heard of; nil: none.
+func (r *Record) Decision() *kringv1.Decision { return r.decision.Load() }
+
+// SetBack reports whether the coordinators have said that they lack decisions.
+func (r *Record) SetBack() bool { return r.setBack.Load() }
+
+// Learn takes the answer to a heartbeat.
+func (r *Record) Learn(answer *kringv1.HeartbeatResponse) {
+	if was := r.setBack.Swap(answer.GetSetBack()); answer.GetSetBack() && !was {
+		r.log.Error("the coordinators were set back, so this node keeps its own role and settings: stop them all, " +
+			"and run 'kring coordinator rebuild'")
+	}
+	if answer.GetDecision().GetIndex() <= r.Decision().GetIndex() {
+		return
+	}
+	r.decision.Store(answer.GetDecision())
+	select {
+	case r.changed <- struct{}{}:
+	default:
+	}
+}
+
+// Disks returns this node's part of BackupPositions.disks. brief omits the earlier starts.
+func (r *Record) Disks(t *ring.Table, brief bool) []*kringv1.DiskHistory {
+	if r.disk == nil {
+		return nil
+	}
+	h := &kringv1.DiskHistory{StoreId: uint64(r.self.Store), Starts: r.starts, Copies: t.Settings.Replicas}
+	_, h.LogEnd = r.disk.LogEnds()
+	if brief {
+		h.Starts = r.starts[len(r.starts)-1:]
+	}
+	for i := range t.Partitions {
+		if p := &t.Partitions[i]; uint32(len(p.InSync)) < h.Copies && p.IsInSync(r.self) {
+			h.Copies = uint32(len(p.InSync))
+		}
+	}
+	return []*kringv1.DiskHistory{h}
+}
