@@ -17,8 +17,7 @@ func (l *list) addLosses(in *Input) {
 			target = wording.ShellWord(n.GetTarget())
 			reason = "the cluster has lost writes, so " + n.GetTarget() + " holds " + moment + ", and standbys stop there"
 		}
-		remedy := "restore the keys that you need, because standbys then delete the others, and run: " +
-			"kring backup release " + target + " " + moment
-		l.add("", concern.New(concern.LossHeld, remedy, "%s", reason))
+		remedy := "after the restore, run: kring backup release " + target + " " + moment
+		l.add("", concern.New(concern.LossHeld, remedy, "%s. A release makes standbys delete the keys that are missing", reason))
 	}
 }

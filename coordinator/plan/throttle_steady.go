@@ -22,7 +22,8 @@ func (s *steadiness) add(requests uint64, now time.Time) {
 	if s.steady.IsZero() { // a new leader assumes a steady load
 		s.steady = now
 	}
-	if s.pending += requests; s.pending < steadyRequests {
+	s.pending += requests
+	if s.pending < steadyRequests {
 		return
 	}
 	if now.Sub(s.last) > steadyGap {
