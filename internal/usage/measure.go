@@ -56,6 +56,7 @@ type measurement struct {
 	partitions uint32 // of the cluster
 	keys       spans  // that count
 	tally      *Tally
+	recorded   map[ring.PartitionID][]recording // by the last rehearsal
 
 	work, pausedAt int
 	used           float64 // share of the time
@@ -68,6 +69,13 @@ type measurement struct {
 	classes      []class // the keys of rests, in the order of their creation
 	distant      []*kringv1.DistantCollection
 	distantBytes int
+}
+
+func newMeasurement(source Source, partitions uint32, keys spans, prefix []byte) *measurement {
+	return &measurement{
+		source: source, partitions: partitions, keys: keys, tally: NewTally(prefix),
+		rests: map[class][]*rest{}, odd: map[ring.PartitionID]bool{},
+	}
 }
 
 // Measure answers a request, whose prefixes must be valid. partitions is the number of partitions of the cluster.
@@ -108,7 +116,7 @@ func (m *measurement) continues() bool {
 // read calls visit for the keys of s, until it returns false. next is the key for which it has, or empty.
 func (m *measurement) read(p ring.PartitionID, s spans, visit func(key []byte, size uint64) bool) (next string, err error) {
 	for i := 0; i < len(s) && next == "" && err == nil; i++ {
-		err = m.source.Sizes(p, []byte(s[i].from), []byte(s[i].to), func(key []byte, valueBytes int) bool {
+		err = m.sizes(p, s[i], func(key []byte, valueBytes int) bool {
 			if !visit(key, uint64(len(key)+valueBytes)) {
 				next = string(key)
 				return false

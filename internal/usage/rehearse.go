@@ -1,12 +1,19 @@
 package usage
 
-import "github.com/kringdb/kring/ring"
+import (
+	"bytes"
+	"slices"
+
+	"github.com/kringdb/kring/ring"
+)
 
 // A measurement decides each step from the earlier ones, so it reads one partition at a time. On a cold disk, it first
-// rehearses the next steps concurrently, and drops their results. The real steps then find their blocks in the caches.
+// rehearses the next steps concurrently, and records the keys that they read. The real steps then replay those.
 const (
-	rehearsed    = 16   // steps at a time; their blocks fit into a small block cache
-	rehearseWork = 1024 // of a rest; the store reads ahead in a longer one
+	rehearsed     = 96       // steps at a time
+	rehearseWork  = 1024     // of a rest; the store reads ahead in a longer one
+	recordedBytes = 64 << 10 // of one step; the real step reads further keys again
+	keyOverhead   = 32
 )
 
 // ColdSource is a Source whose reads may wait for a disk. All its methods but Pause are safe for concurrent use.
@@ -22,9 +29,18 @@ func (m *measurement) rehearse(next, count int, step func(scratch *measurement, 
 	if !ok || next%rehearsed != 0 || !source.Cold() {
 		return nil
 	}
-	return source.Each(min(count-next, rehearsed), func(i int) error {
-		return step(newMeasurement(unpaused{m.source}, m.partitions, m.keys, m.tally.prefix), next+i)
+	recorders := make([]recorder, min(count-next, rehearsed))
+	err := source.Each(len(recorders), func(i int) error {
+		recorders[i].Source = m.source
+		return step(newMeasurement(&recorders[i], m.partitions, m.keys, m.tally.prefix), next+i)
 	})
+	m.recorded = map[ring.PartitionID][]recording{}
+	for _, r := range recorders {
+		for _, call := range r.calls {
+			m.recorded[call.partition] = append(m.recorded[call.partition], call)
+		}
+	}
+	return err
 }
 
 // step runs step next of count, after its rehearsal.
@@ -34,10 +50,6 @@ func (m *measurement) step(next, count int, step func(m *measurement, i int) err
 	}
 	return step(m, next)
 }
-
-type unpaused struct{ Source }
-
-func (unpaused) Pause() float64 { return 0 }
 
 // rehearseRests is called before s reads.
 func (m *measurement) rehearseRests(s *stratum) error {
@@ -50,9 +62,58 @@ func (m *measurement) rehearseRests(s *stratum) error {
 	})
 }
 
-func newMeasurement(source Source, partitions uint32, keys spans, prefix []byte) *measurement {
-	return &measurement{
-		source: source, partitions: partitions, keys: keys, tally: NewTally(prefix),
-		rests: map[class][]*rest{}, odd: map[ring.PartitionID]bool{},
+// recording has all keys of a span.
+type recording struct {
+	partition ring.PartitionID
+	span
+	keys []sizedKey
+}
+
+type sizedKey struct {
+	key        []byte
+	valueBytes int
+}
+
+// recorder is the source of one rehearsed step.
+type recorder struct {
+	Source
+	calls []recording
+	bytes int
+}
+
+func (*recorder) Pause() float64 { return 0 }
+
+func (r *recorder) Sizes(p ring.PartitionID, from, to []byte, visit func([]byte, int) bool) error {
+	call, records := recording{partition: p, span: span{string(from), string(to)}}, true
+	err := r.Source.Sizes(p, from, to, func(key []byte, valueBytes int) bool {
+		more := visit(key, valueBytes)
+		if records {
+			call.keys = append(call.keys, sizedKey{bytes.Clone(key), valueBytes})
+			r.bytes += len(key) + keyOverhead
+			if !more || r.bytes >= recordedBytes {
+				call.to, records = string(key)+"\x00", false
+			}
+		}
+		return more
+	})
+	r.calls = append(r.calls, call)
+	return err
+}
+
+// sizes is Source.Sizes. It replays the first keys of s if the last rehearsal has recorded them.
+func (m *measurement) sizes(p ring.PartitionID, s span, visit func([]byte, int) bool) error {
+	i := slices.IndexFunc(m.recorded[p], func(r recording) bool { return r.from <= s.from && s.from < r.to })
+	if i < 0 {
+		return m.source.Sizes(p, []byte(s.from), []byte(s.to), visit)
 	}
+	r := m.recorded[p][i]
+	for _, k := range r.keys {
+		if wanted := s.from <= string(k.key) && string(k.key) < s.to; wanted && !visit(k.key, k.valueBytes) {
+			return nil
+		}
+	}
+	if r.to >= s.to {
+		return nil
+	}
+	return m.sizes(p, span{r.to, s.to}, visit)
 }
