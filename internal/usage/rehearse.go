@@ -26,7 +26,8 @@ type ColdSource interface {
 // rehearse is called before step next of count. Now and then, it runs the following steps on scratch measurements.
 func (m *measurement) rehearse(next, count int, step func(scratch *measurement, i int) error) error {
 	source, ok := m.source.(ColdSource)
-	if !ok || next%rehearsed != 0 || !source.Cold() {
+	due := next%rehearsed == 0 && count-next > 1 // a single step gains nothing, and would drop the other recordings
+	if !ok || !due || !source.Cold() {
 		return nil
 	}
 	recorders := make([]recorder, min(count-next, rehearsed))
