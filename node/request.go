@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/fence"
 	"github.com/kringdb/kring/node/internal/wire"
@@ -83,6 +84,9 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 	}
 	if err := n.checkLevel(r, req); err != nil {
 		return err
+	}
+	if req.Op == kringv1.Op_OP_TOUCH {
+		r.mutation.entry.Renewal = n.level() >= role.RenewalLevel
 	}
 	if isMutation(req.Op) && (req.Op != kringv1.Op_OP_TRANSACT || writes(req)) && !fence.Exempt(req) {
 		var refusal *kverr.Error

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/folder"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/feed"
@@ -87,7 +88,7 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	}
 	resp := scanResponse(&found, req.GetValues())
 	n.meter.CountScan(partitions, resp)
-	n.leaveOut(resp, refused)
+	n.leaveOut(resp, refused, foldersOf(req))
 	if req.GetWantCommitted() {
 		resp.Committed = committed
 	}
@@ -142,7 +143,7 @@ func scanShared(ctx context.Context, n *Node, req *kringv1.ScanRequest) (*kringv
 
 // leaveOut removes the keys of refused partitions from an answer. While a node hands over many partitions, it refuses some at any
 // time. Without the keys of the others, no listing would proceed until the last handover has ended.
-func (n *Node) leaveOut(resp *kringv1.ScanResponse, refused []*kringv1.ScanResponse_Refusal) {
+func (n *Node) leaveOut(resp *kringv1.ScanResponse, refused []*kringv1.ScanResponse_Refusal, folders folder.Rule) {
 	if len(refused) == 0 {
 		return
 	}
@@ -152,7 +153,17 @@ func (n *Node) leaveOut(resp *kringv1.ScanResponse, refused []*kringv1.ScanRespo
 		gone[r.GetPartition()] = true
 	}
 	resp.Refused, resp.Partial = refused, true
-	resp.Items = slices.DeleteFunc(resp.Items, func(item *kringv1.ScanResponse_Item) bool { return gone[ring.PartitionOf(item.GetKey(), count)] })
+	kept := resp.Items[:0]
+	for _, item := range resp.Items {
+		if !gone[ring.PartitionOf(item.GetKey(), count)] {
+			kept = append(kept, item)
+		} else if folders.Of(item.GetKey()) != nil {
+			// This key may also stand for keys of the other partitions, so the client must ask again from here.
+			resp.More = true
+			break
+		}
+	}
+	resp.Items = kept
 }
 
 // positions returns the last applied entry of each partition. As in a listing, no acknowledged write comes after it.
@@ -181,12 +192,19 @@ type listingRequest interface {
 	GetValues() bool
 	GetCount() bool
 	GetLimit() uint32
+	GetSeparator() []byte
+	GetPrefixBytes() uint32
+}
+
+func foldersOf(req listingRequest) folder.Rule {
+	return folder.Rule{Separator: req.GetSeparator(), PrefixBytes: int(min(req.GetPrefixBytes(), ring.MaxKeyBytes))}
 }
 
 func rangeOf(ctx context.Context, req listingRequest) store.ScanRange {
 	r := store.ScanRange{
 		From: req.GetFrom(), Reverse: req.GetReverse(), Values: req.GetValues(), Count: req.GetCount(),
 		Keys: maxScanKeys, Bytes: scanBytes, Done: ctx.Done(),
+		Separator: req.GetSeparator(), PrefixBytes: foldersOf(req).PrefixBytes,
 	}
 	r.Deadline, _ = ctx.Deadline()
 	if len(req.GetTo()) > 0 {

@@ -76,6 +76,12 @@ func (l *lister) check(ctx context.Context, t *testing.T) bool {
 	prefix = prefix[:len(l.prefix)+l.rand.IntN(len(prefix)-len(l.prefix)+1)]
 	r := client.Range{Prefix: []byte(prefix), Reverse: l.rand.IntN(2) == 0, Limit: l.rand.IntN(3) * l.rand.IntN(20)}
 	want := with(slices.Sorted(maps.Keys(l.model)), prefix)
+	if separator := []string{"", "", "", "/", "\xff", "\x00", "aa"}[l.rand.IntN(7)]; separator != "" {
+		for i, key := range want {
+			want[i] = prefix + strings.SplitAfter(key[len(prefix):], separator)[0]
+		}
+		r.Separator, want = []byte(separator), slices.Compact(want)
+	}
 	if r.Reverse {
 		slices.Reverse(want)
 	}

@@ -68,6 +68,8 @@ func TestListing(t *testing.T) {
 	n, err := cl.CountKeys(t.Context(), client.Range{Prefix: []byte("k/")})
 	require.NoError(t, err)
 	require.EqualValues(t, 450, n)
+	_, err = list(t.Context(), cl, client.Range{Separator: []byte("/")})
+	require.ErrorContains(t, err, "need cluster level 12")
 }
 
 func with(all []string, prefix string) (out []string) {
@@ -180,6 +182,13 @@ func TestListingProceedsBesideRefusedPartitions(t *testing.T) {
 	got, err := list(t.Context(), cl, client.Range{})
 	require.NoError(t, err)
 	require.Equal(t, all, got)
+	level := client.Range{Separator: []byte("3")}
+	want, err := list(t.Context(), writer, level)
+	require.NoError(t, err)
+	got, err = list(t.Context(), cl, level)
+	require.NoError(t, err)
+	require.Equal(t, want, got)
+	require.Len(t, got, 91)
 	deleted, err := cl.DeletePrefix(t.Context(), []byte("k/"), nil)
 	require.NoError(t, err)
 	require.EqualValues(t, len(all), deleted)

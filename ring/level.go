@@ -21,7 +21,8 @@ package ring
 //	   coordinators keep the near reads of nodes and a pause of the balance; a zone that an operator sets keeps the node's machine
 //	11 the settings have a revision; coordinators note the release of the applier and of each continuous backup, and which notes of
 //	   restores come from their backup
-//	12 coordinators keep their newest decisions, and the losses that no operator has released
+//	12 coordinators keep their newest decisions, and the losses that no operator has released;
+//	   nodes list folders, and mark renewals in their logs
 const NewestLevel = 12
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.

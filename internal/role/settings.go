@@ -11,6 +11,12 @@ const AgeLevel = 11
 // HistoryLevel is the cluster level from which coordinators keep their newest decisions, and notes of losses.
 const HistoryLevel = 12
 
+// FolderLevel is the cluster level from which nodes list folders.
+const FolderLevel = 12
+
+// RenewalLevel is the cluster level from which nodes mark the log entries that change only a TTL.
+const RenewalLevel = 12
+
 // UnsureSettings begins the event of restored coordinators that have found different settings of unknown age.
 const UnsureSettings = "the restored coordinators cannot tell which settings are the newest"
 

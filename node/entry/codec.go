@@ -63,6 +63,7 @@ const (
 	flagExpires
 	flagIsNumber
 	flagIdempotency
+	flagRenewal
 	flagsKnown     = 1<<iota - 1
 	flagAttributes = flagContentType | flagContentEncoding | flagMetadata | flagExpires
 )
@@ -75,6 +76,9 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Validate returns an error if e cannot be encoded. It is cheap. Call it where an entry is built from outside data.
 func (e *Entry) Validate() error {
+	if e.Renewal && e.Op != OpPut {
+		return errors.New("entry: only a put can be a renewal")
+	}
 	if e.Op.hasRun() {
 		return e.validateRun()
 	}
@@ -185,6 +189,9 @@ func Encode(dst []byte, e *Entry) []byte {
 	if e.Idempotency != nil {
 		flags |= flagIdempotency
 	}
+	if e.Renewal {
+		flags |= flagRenewal
+	}
 	if e.Existed {
 		flags |= flagExisted
 	}
@@ -234,6 +241,7 @@ func Decode(b []byte, e *Entry) error {
 		Existed:     flags&flagExisted != 0,
 		WantExisted: flags&flagWantExisted != 0,
 		IsNumber:    flags&flagIsNumber != 0,
+		Renewal:     flags&flagRenewal != 0,
 	}
 	keyBytes, valueBytes := int64(le.Uint32(b[48:])), int64(le.Uint32(b[52:]))
 	rest := b[headerBytes : len(b)-crcBytes]

@@ -58,7 +58,7 @@ func validateParts(parts []Entry, held bool) error {
 			asDelete := *part // both have only a key
 			asDelete.Op, part = OpDelete, &asDelete
 		}
-		if part.Op != OpPut && part.Op != OpDelete || part.IsNumber || part.Idempotency != nil {
+		if part.Op != OpPut && part.Op != OpDelete || part.IsNumber || part.Renewal || part.Idempotency != nil {
 			return errors.New("entry: a part of a transaction is a plain put or delete")
 		}
 		if err := part.Validate(); err != nil {

@@ -27,6 +27,10 @@ type ScanRange struct {
 	Reverse  bool   // begin with the last key
 	Values   bool   // return the values, too
 	Count    bool   // return only the number of keys, whatever Keys and Bytes say
+	// Keys that are equal up to the first Separator after PrefixBytes form a folder. Scan returns only the first key
+	// that it meets in each folder, without its value. Count ignores folders.
+	Separator   []byte
+	PrefixBytes int
 	// FirstHash and LastHash bound the xxhash64 of the keys, both included. A LastHash of 0 means no bound.
 	FirstHash, LastHash uint64
 	Keys                int // at most
@@ -82,7 +86,7 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 		}
 		seeks += len(part.Partitions)
 		if out.More || part.Range == whole.Range {
-			d.blame(whole, &r, &out, seeks)
+			d.blame(whole, &r, &out, seeks-s.folderSeeks) // no index saves the seeks that find a folder
 			return out, nil
 		}
 	}
@@ -182,7 +186,14 @@ func (s *scan) collect() (out Scanned, err error) {
 			large, size = append(large, largeValue{src, len(out.Keys)}), size+k.Size
 		}
 		out.Keys = append(out.Keys, *k)
-		err = s.advance()
+		if name := s.folders().Of(k.Key); name != nil {
+			err = s.advancePast(name)
+		} else {
+			err = s.advance()
+		}
+		if s.folderSeeks >= maxFolderSeeks {
+			break
+		}
 	}
 	out.More = len(s.heads) > 0
 	if err == nil && s.disk.reads.Cold() { // a listing that may not be costly ends before it reads all values at once

@@ -38,6 +38,7 @@ type scan struct {
 	heads        []scanHead // a heap of the partitions that have a key left, ordered by that key
 	filling      []ScannedKey
 	arena        []byte
+	folderSeeks  int // one for each partition of each returned folder
 
 	visited  int            // keys in Pebble
 	wasted   int            // steps over tombstones and overwritten values
@@ -142,12 +143,19 @@ func (s *scan) advance() error {
 func (s *scan) fill(src *scanSource) error {
 	s.filling = s.filling[:0]
 	size := 0
-	err := s.each(src, func(dataKey, record []byte) (bool, error) {
+	hasRoom := func() bool { return len(s.filling) < s.chunk && size < s.share }
+	var folder []byte // that has ended the pass
+	visit := func(dataKey, record []byte) (bool, error) {
+		key := s.clone(dataKey[dataKeyPrefixBytes:])
+		if folder = s.folders().Of(key); folder != nil {
+			s.filling, size = append(s.filling, ScannedKey{Key: key}), size+len(key)+entryOverhead
+			return false, nil
+		}
 		var f found
 		if err := s.decode(dataKey, record, &f); err != nil {
 			return false, err
 		}
-		k := ScannedKey{Key: s.clone(dataKey[dataKeyPrefixBytes:]), Value: f.Value, Size: f.length}
+		k := ScannedKey{Key: key, Value: f.Value, Size: f.length}
 		k.Value.Value = nil
 		if s.Values && k.Size <= scanLargest {
 			if err := s.load(&f, &k); err != nil {
@@ -156,8 +164,16 @@ func (s *scan) fill(src *scanSource) error {
 		}
 		size += len(k.Key) + len(k.Value.Value) + entryOverhead
 		s.filling = append(s.filling, k)
-		return len(s.filling) < s.chunk && size < s.share, nil
-	})
+		return hasRoom(), nil
+	}
+	err := s.each(src, visit)
+	for err == nil && folder != nil {
+		s.skipFolder(src, folder)
+		folder = nil
+		if hasRoom() {
+			err = s.each(src, visit)
+		}
+	}
 	src.keys, src.at = append(src.keys[:0], s.filling...), 0
 	return err
 }

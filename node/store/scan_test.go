@@ -114,6 +114,27 @@ func checkScan(t *testing.T, s store.Scanner, r *rand.Rand, model map[string]str
 	require.Equal(t, want, got, "%+v", in)
 }
 
+// A scan pauses after each piece of work, so the pauses measure its cost.
+func TestScanSeeksPastFolders(t *testing.T) {
+	h := storetest.NewHandle(t, store.NewMemory(store.Options{}))
+	for i := range uint64(4000) {
+		h.Write(ring.PartitionID(i%2), storetest.Put(i/2+1, 1, fmt.Sprintf("%d/%d", i%3, i), "v"))
+	}
+	for _, reverse := range []bool{false, true} {
+		for separator, entries := range map[string]int{"/": 3, ":": 4000} {
+			costly := false
+			found, err := h.Store.(store.Scanner).Scan([]ring.PartitionID{0, 1}, store.ScanRange{
+				Separator: []byte(separator), Reverse: reverse, Keys: 5000, Bytes: 1 << 20,
+				Pause: func() error { costly = true; return nil },
+			})
+			require.NoError(t, err)
+			require.Len(t, found.Keys, entries)
+			require.Equal(t, entries > 3, costly)
+		}
+	}
+	require.NoError(t, h.Close())
+}
+
 // BenchmarkScan lists pages of a store with many keys in 341 partitions, as one node of three has them.
 func BenchmarkScan(b *testing.B) {
 	h := storetest.NewHandle(b, store.NewMemory(store.Options{}))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/folder"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -33,6 +34,9 @@ type Range struct {
 	// primary. It needs cluster level 8.
 	Frozen uint64
 	Keys   [][]byte
+	// Separator lists one level of a tree. Keys that contain it after Prefix are replaced by their folders: see
+	// Item.Folder. Limit and CountKeys count both keys and folders. It needs cluster level 12. Watches refuse it.
+	Separator []byte
 }
 
 // Item is one key of a listing.
@@ -42,6 +46,8 @@ type Item struct {
 	Size       uint64     // length of the value
 	Value      []byte     // only with Range.Values
 	Attributes Attributes // without Range.Values, only Expires is certain to be set
+	// Folder says that the range has keys that begin with Key, which ends with Range.Separator. No other field is set.
+	Folder bool
 }
 
 // scanKeys is how many keys a node is asked for at a time, if the range has no lower limit.
@@ -55,6 +61,10 @@ const scanKeys = 8192
 // last pair has an error: no key before it is missing, and a new Scan can continue after the last key.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
+		if err := c.checkSeparator(&r); err != nil {
+			yield(Item{}, err)
+			return
+		}
 		s := newScan(c, &r)
 		if r.Frozen != 0 {
 			if err := c.requireLevel(ring.FrozenLevel, "frozen states"); err != nil {
@@ -73,7 +83,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 				yield(Item{}, err)
 				return
 			}
-			if item == nil || !yield(itemOf(item), nil) {
+			if item == nil || !yield(s.entryOf(item), nil) {
 				return
 			}
 		}
@@ -83,6 +93,9 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 // CountKeys returns the number of keys in a range. Limit and Reverse do not matter. Each partition is counted at a moment
 // of its own.
 func (c *Client) CountKeys(ctx context.Context, r Range) (uint64, error) {
+	if len(r.Separator) > 0 {
+		return c.countLevel(ctx, r)
+	}
 	s := newScan(c, &r)
 	s.counts = true
 	err := s.fill(ctx)
@@ -106,6 +119,7 @@ type scan struct {
 	last     []byte // the last key that was returned; nil: none
 	reverse  bool
 	values   bool
+	folders  folder.Rule
 	limit    uint32     // keys of one answer
 	left     int        // keys that the caller still wants; 0: all
 	placed   bool       // the scan has had sources
@@ -156,6 +170,9 @@ func (s *scan) readAhead(ctx context.Context) (stop func()) {
 
 func newScan(c *Client, r *Range) *scan {
 	s := &scan{client: c, from: bytes.Clone(r.Start), reverse: r.Reverse, values: r.Values}
+	if len(r.Separator) > 0 {
+		s.folders = folder.Rule{Separator: bytes.Clone(r.Separator), PrefixBytes: len(r.Prefix)}
+	}
 	if len(r.End) > 0 {
 		s.to = bytes.Clone(r.End)
 	}
@@ -215,19 +232,20 @@ func (s *scan) next(ctx context.Context) (*kringv1.ScanResponse_Item, error) {
 	}
 	item := first.items[0]
 	first.items = first.items[1:]
+	s.dropFolderOf(item.GetKey())
 	s.last, s.left = item.GetKey(), max(s.left-1, 0)
 	return item, nil
 }
 
-// after returns what is left of the range after the key last.
+// after returns what is left of the range after the key last and its folder.
 func (s *scan) after(last []byte) (from, to []byte) {
 	switch {
 	case last == nil:
 		return s.from, s.to
 	case s.reverse:
-		return s.from, last
+		return s.from, s.folders.Before(last)
 	}
-	return append(bytes.Clone(last), 0), s.to
+	return s.folders.After(last), s.to
 }
 
 // hungry returns the sources that must be read before the next key is known.
@@ -391,7 +409,7 @@ func (s *scan) share(src *scanSource) int {
 		return math.MaxInt
 	}
 	part := float64(len(src.partitions)) / float64(len(s.client.cachedRing.Table().Partitions))
-	if len(s.sources) == 1 {
+	if len(s.sources) == 1 || len(s.folders.Separator) > 0 { // every node may have every folder
 		part = 1
 	}
 	mean := float64(min(s.left, math.MaxInt32)) * part
@@ -459,6 +477,7 @@ func (s *scan) listing(last []byte, limit int) *kringv1.ScanRequest_Listing {
 	from, to := s.after(last)
 	return &kringv1.ScanRequest_Listing{
 		From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: uint32(min(limit, int(s.limit))), Count: s.counts,
+		Separator: s.folders.Separator, PrefixBytes: uint32(s.folders.PrefixBytes),
 	}
 }
 
@@ -473,7 +492,7 @@ func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequ
 	req := &kringv1.ScanRequest{
 		Partitions: src.partitions, From: l.From, To: l.To, Reverse: l.Reverse, Values: l.Values, Limit: l.Limit, Count: l.Count,
 		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil, Positions: s.applied != nil,
-		Frozen: s.frozen, Keys: s.keys, Partial: true,
+		Frozen: s.frozen, Keys: s.keys, Partial: true, Separator: l.Separator, PrefixBytes: l.PrefixBytes,
 	}
 	resp, err := src.node.client.Scan(withShare(ctx), req)
 	if err != nil {

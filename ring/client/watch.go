@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/kringdb/kring/internal/keyfilter"
+	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -54,13 +55,16 @@ type Change struct {
 	Absence Absence
 }
 
-// WatchOptions say where a watch begins. By default, it begins now.
+// WatchOptions say where a watch begins, and what it leaves out. By default, it begins now.
 type WatchOptions struct {
 	Initial bool     // begin with the present state
 	Since   Position // resume after this position; Initial then has no effect
 	// Absent makes a watch of OneKey begin after the read that has returned it. If Condition.AbsentSince has failed for a key that
 	// is absent, the history tells whether the key has existed meanwhile.
 	Absent Absence
+	// SkipRenewals leaves out the puts of Touch, which change only the TTL and the version. The present state may still
+	// include some before ChangeSynced. It needs cluster level 12.
+	SkipRenewals bool
 }
 
 // OneKey returns the Range that has only key.
@@ -107,7 +111,7 @@ func (c *Client) Watch(ctx context.Context, r Range, o WatchOptions) iter.Seq2[C
 // turn, batches may be empty. When ctx ends, a last batch has the exact position.
 func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter.Seq2[[]*Change, error] {
 	return func(yield func([]*Change, error) bool) {
-		if err := c.requireLevel(ring.WatchLevel, "watches"); err != nil {
+		if err := c.checkWatch(&r, o); err != nil {
 			yield(nil, err)
 			return
 		}
@@ -116,6 +120,7 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 			return
 		}
 		run := &watchRun{client: c, watch: newWatch(r, len(c.Table().Partitions)), yield: yield}
+		run.skipsRenewals = o.SkipRenewals
 		if o.Absent != 0 && run.scope.count == 1 {
 			o.Since, run.absence = run.scopeNow().encode([]uint64{uint64(o.Absent)}), true
 		}
@@ -123,6 +128,16 @@ func (c *Client) WatchBatches(ctx context.Context, r Range, o WatchOptions) iter
 			yield(nil, err)
 		}
 	}
+}
+
+func (c *Client) checkWatch(r *Range, o WatchOptions) error {
+	switch {
+	case len(r.Separator) > 0:
+		return kverr.New(kverr.BadRequest, "a watch has no folders: leave out the separator")
+	case o.SkipRenewals:
+		return c.requireLevel(role.RenewalLevel, "watches without renewals")
+	}
+	return c.requireLevel(ring.WatchLevel, "watches")
 }
 
 func newWatch(r Range, partitions int) *watch {

@@ -124,6 +124,8 @@ type watch struct {
 	start, end []byte
 	scope      scope
 
+	skipsRenewals bool
+
 	at      Position   // where it enters, and where it has left
 	until   Position   // where the present state is complete, as far as it is listed; empty: it is
 	page    *statePage // how far the present state is listed; nil: it is complete

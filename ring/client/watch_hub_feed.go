@@ -227,6 +227,10 @@ func (h *hub) deliver(m *kringv1.FeedChange, needs func(*group) bool) {
 			if !w.selects(key) || !needs(w.group) || !m.GetDeleted() && w.page.listsLater(key) {
 				continue
 			}
+			// The listing of the present state omits keys that have changed meanwhile, so it needs their renewals.
+			if m.GetRenewal() && w.skipsRenewals && w.page == nil {
+				continue
+			}
 			change := &plain
 			if w.filter.Values {
 				change = &whole

@@ -432,7 +432,9 @@ func (f *feed) appendChange(run *kringv1.FeedRun, e *entry.Entry) {
 	if e.Op == entry.OpPut && (values || e.Attributes.ExpiresMillis != 0) {
 		item.Attributes = wire.FromAttributes(&e.Attributes)
 	}
-	run.Changes = append(run.Changes, &kringv1.FeedChange{Item: item, Deleted: e.Op != entry.OpPut, Expired: e.Op == entry.OpExpire})
+	run.Changes = append(run.Changes, &kringv1.FeedChange{
+		Item: item, Deleted: e.Op != entry.OpPut, Expired: e.Op == entry.OpExpire, Renewal: e.Renewal,
+	})
 }
 
 func filterOf(m *kringv1.FeedFilter) keyfilter.Filter {

@@ -951,7 +951,11 @@ type ScanRequest struct {
 	Partial bool `protobuf:"varint,15,opt,name=partial,proto3" json:"partial,omitempty"`
 	// Listings that share this request's partitions and timeout_millis, and replace its other fields. Older releases ignore them,
 	// and answer without ScanResponse.listings.
-	Listings      []*ScanRequest_Listing `protobuf:"bytes,16,rep,name=listings,proto3" json:"listings,omitempty"`
+	Listings []*ScanRequest_Listing `protobuf:"bytes,16,rep,name=listings,proto3" json:"listings,omitempty"`
+	// Keys that are equal up to the first separator after prefix_bytes form a folder. The answer has only the first key
+	// that the listing meets in each folder, without its value. Not with count or frozen. From cluster level 12 on.
+	Separator     []byte `protobuf:"bytes,17,opt,name=separator,proto3" json:"separator,omitempty"`
+	PrefixBytes   uint32 `protobuf:"varint,18,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1096,6 +1100,20 @@ func (x *ScanRequest) GetListings() []*ScanRequest_Listing {
 		return x.Listings
 	}
 	return nil
+}
+
+func (x *ScanRequest) GetSeparator() []byte {
+	if x != nil {
+		return x.Separator
+	}
+	return nil
+}
+
+func (x *ScanRequest) GetPrefixBytes() uint32 {
+	if x != nil {
+		return x.PrefixBytes
+	}
+	return 0
 }
 
 type ScanResponse struct {
@@ -1725,6 +1743,8 @@ type ScanRequest_Listing struct {
 	Values        bool                   `protobuf:"varint,4,opt,name=values,proto3" json:"values,omitempty"`
 	Count         bool                   `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
 	Limit         uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
+	Separator     []byte                 `protobuf:"bytes,7,opt,name=separator,proto3" json:"separator,omitempty"`
+	PrefixBytes   uint32                 `protobuf:"varint,8,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1797,6 +1817,20 @@ func (x *ScanRequest_Listing) GetCount() bool {
 func (x *ScanRequest_Listing) GetLimit() uint32 {
 	if x != nil {
 		return x.Limit
+	}
+	return 0
+}
+
+func (x *ScanRequest_Listing) GetSeparator() []byte {
+	if x != nil {
+		return x.Separator
+	}
+	return nil
+}
+
+func (x *ScanRequest_Listing) GetPrefixBytes() uint32 {
+	if x != nil {
+		return x.PrefixBytes
 	}
 	return 0
 }
@@ -2240,7 +2274,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xba\x05\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xbc\x06\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -2261,14 +2295,18 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x06frozen\x18\r \x01(\x06R\x06frozen\x12\x12\n" +
 	"\x04keys\x18\x0e \x03(\fR\x04keys\x12\x18\n" +
 	"\apartial\x18\x0f \x01(\bR\apartial\x129\n" +
-	"\blistings\x18\x10 \x03(\v2\x1d.kring.v1.ScanRequest.ListingR\blistings\x1a\x8b\x01\n" +
+	"\blistings\x18\x10 \x03(\v2\x1d.kring.v1.ScanRequest.ListingR\blistings\x12\x1c\n" +
+	"\tseparator\x18\x11 \x01(\fR\tseparator\x12!\n" +
+	"\fprefix_bytes\x18\x12 \x01(\rR\vprefixBytes\x1a\xcc\x01\n" +
 	"\aListing\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\fR\x02to\x12\x18\n" +
 	"\areverse\x18\x03 \x01(\bR\areverse\x12\x16\n" +
 	"\x06values\x18\x04 \x01(\bR\x06values\x12\x14\n" +
 	"\x05count\x18\x05 \x01(\bR\x05count\x12\x14\n" +
-	"\x05limit\x18\x06 \x01(\rR\x05limit\x1a1\n" +
+	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1c\n" +
+	"\tseparator\x18\a \x01(\fR\tseparator\x12!\n" +
+	"\fprefix_bytes\x18\b \x01(\rR\vprefixBytes\x1a1\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xb8\x04\n" +

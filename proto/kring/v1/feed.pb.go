@@ -373,6 +373,7 @@ type FeedChange struct {
 	Item          *ScanResponse_Item     `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"` // the version is the entry's seq
 	Deleted       bool                   `protobuf:"varint,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	Expired       bool                   `protobuf:"varint,3,opt,name=expired,proto3" json:"expired,omitempty"` // deleted by its TTL
+	Renewal       bool                   `protobuf:"varint,4,opt,name=renewal,proto3" json:"renewal,omitempty"` // a put that has changed only the TTL; from cluster level 12 on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -424,6 +425,13 @@ func (x *FeedChange) GetDeleted() bool {
 func (x *FeedChange) GetExpired() bool {
 	if x != nil {
 		return x.Expired
+	}
+	return false
+}
+
+func (x *FeedChange) GetRenewal() bool {
+	if x != nil {
+		return x.Renewal
 	}
 	return false
 }
@@ -513,12 +521,13 @@ const file_kring_v1_feed_proto_rawDesc = "" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x18\n" +
 	"\athrough\x18\x03 \x01(\x04R\athrough\x12.\n" +
 	"\achanges\x18\x04 \x03(\v2\x14.kring.v1.FeedChangeR\achanges\x12\x18\n" +
-	"\amissing\x18\x05 \x01(\bR\amissing\"q\n" +
+	"\amissing\x18\x05 \x01(\bR\amissing\"\x8b\x01\n" +
 	"\n" +
 	"FeedChange\x12/\n" +
 	"\x04item\x18\x01 \x01(\v2\x1b.kring.v1.ScanResponse.ItemR\x04item\x12\x18\n" +
 	"\adeleted\x18\x02 \x01(\bR\adeleted\x12\x18\n" +
-	"\aexpired\x18\x03 \x01(\bR\aexpired2H\n" +
+	"\aexpired\x18\x03 \x01(\bR\aexpired\x12\x18\n" +
+	"\arenewal\x18\x04 \x01(\bR\arenewal2H\n" +
 	"\vFeedService\x129\n" +
 	"\x04Feed\x12\x15.kring.v1.FeedRequest\x1a\x16.kring.v1.FeedResponse(\x010\x01B1Z/github.com/kringdb/kring/proto/kring/v1;kringv1b\x06proto3"
 
