@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 )
 
@@ -142,4 +143,27 @@ func (d *dashboard) testNamesAndDrafts(t *testing.T) {
 	d.submit("Save")
 	require.Equal(t, "two", strings.TrimSpace(d.dev.ok(t, "get", "mode")))
 	d.Until(mayLeave)
+}
+
+// testFolders clicks into folders with odd names, and back. It ends with all keys and no separator.
+func (d *dashboard) testFolders(t *testing.T) {
+	d.dev.ok(t, "put", "--key-base64", rest.Base64([]byte("tree/<b>#?&%/\xff/leaf")), "deep value")
+	d.Click("Reload")
+	open := func(selector string) {
+		d.Until(fmt.Sprintf("document.querySelector(%q) !== null", selector))
+		d.Eval(fmt.Sprintf("document.querySelector(%q).click()", selector), nil)
+	}
+	open(`.folder a[href$="tree%2F"]`)
+	open(`.folder a[href$="%25%2F"]`)
+	open(`.folder a[href*="prefix_base64"]`)
+	open(".keys tbody button")
+	d.UntilText("#panel", "deep value")
+	require.Empty(t, d.Audit())
+	d.Eval("history.back()", nil)
+	d.Until("document.querySelector('#prefix').value === 'tree/<b>#?&%/' && document.querySelector('.folder') !== null")
+	open(".folders a")
+	d.UntilText("#panel", "list/")
+	require.NotContains(t, d.Text("#panel"), "list/00")
+	d.fill("#separator", "\b")
+	d.UntilText("#panel", "list/00")
 }

@@ -123,6 +123,7 @@ func (d *dashboard) testKeys(t *testing.T) {
 	d.Click("Keys")
 	d.UntilText("#panel", "base64 AP8")
 	require.Empty(t, d.Audit())
+	d.testFolders(t)
 	d.Focus("#prefix")
 	d.Keys("list/")
 	d.UntilText("#panel", "list/49")

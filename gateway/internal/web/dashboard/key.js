@@ -40,7 +40,7 @@ async function contentOf(k, from, prefix) {
   if (page.type !== 'string') return { page, from }
   if (k.bytes > LARGE) return { note: `${bytes(k.bytes)}: too large to show here. kring get prints it.` }
   /** @type {Api['Keys']} */
-  const { keys: [value] = [] } = await call('GET', `v1/kv?prefix=${encodeURIComponent(prefix)}&values=true&limit=1&${parameter('start', k)}`)
+  const { keys: [value] = [] } = await call('GET', `v1/kv?${parameter('prefix', prefix)}&values=true&limit=1&${parameter('start', k)}`)
   return value && idOf(value) === idOf(k) ? { value } : { gone: true }
 }
 

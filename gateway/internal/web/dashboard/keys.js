@@ -1,8 +1,9 @@
-// The Keys view: keys in byte order, by how they begin. One of them can be open. A watch keeps the list current.
+// The Keys view: folders and keys in byte order, by how they begin. One of them can be open. A watch keeps the list current.
 
 import { h } from './dom.js'
 import { createForm, hasWork, newKey } from './edit.js'
 import { call, state, watch } from './feed.js'
+import { addressOf, folderRow, foldersOf, path, textOf } from './folders.js'
 import { details, idOf, load, opened, parameter } from './key.js'
 import { button, focusOn, literal } from './parts.js'
 import { bytes, count, nameOf } from './text.js'
@@ -13,8 +14,13 @@ const CALM = 300      // ms between two readings of keys that change
 const POLL = 5000     // ms between two readings without news: a watch may be refused or stalled
 const WATCH_LEVEL = 4 // of the cluster
 
-/** @type {{prefix: string, keys: Api['Key'][]?, next: string, error: string, open: import('./key.js').Open?, creating: import('./edit.js').Draft?}} */
-const list = { prefix: '', keys: null, next: '', error: '', open: null, creating: null }
+/**
+ * @type {{prefix: import('./key.js').Name, separator: string, folders: import('./key.js').Name[], keys: Api['Key'][]?,
+ *   next: string, error: string, open: import('./key.js').Open?, creating: import('./edit.js').Draft?}}
+ */
+const list = { prefix: { key: '' }, separator: '/', folders: [], keys: null, next: '', error: '', open: null, creating: null }
+const rows = () => list.folders.length + (list.keys?.length ?? 0)
+let separatorTyped = false
 
 /** @type {Map<string, import('./key.js').Open>} */
 const unsaved = new Map() // the keys that were closed with typed text, by idOf
@@ -32,16 +38,22 @@ addEventListener('beforeunload', e => { if (unsaved.size || hasWork(list.open?.f
 let newest = 0, reading = 0, readAt = 0, timer // answers to older requests are dropped
 
 // read shows the keys that a query selects, after those that stay.
-/** @param {Api['Key'][]} stay */
+/** @param {typeof list?} stay */
 async function read(query, stay, changed) {
   clearTimeout(timer) // this reading has the typed prefix; a later one would undo "Show more"
   const number = ++newest
+  const separator = list.separator && `&separator=${encodeURIComponent(list.separator)}`
   reading++
   try {
     /** @type {Api['Keys']} */
-    const { keys = [], next = '' } = await call('GET', `v1/kv?prefix=${encodeURIComponent(list.prefix)}&${query}`)
-    if (number === newest) Object.assign(list, { keys: withOpenKey([...stay, ...keys]), next, error: '' })
+    const page = await call('GET', `v1/kv?${parameter('prefix', list.prefix)}${separator}&${query}`)
+    const keys = [...stay?.keys ?? [], ...page.keys ?? []], folders = [...stay?.folders ?? [], ...foldersOf(page)]
+    if (number === newest) Object.assign(list, { keys: withOpenKey(keys), folders, next: page.next ?? '', error: '' })
   } catch (e) {
+    if (e.code === 'upgrade_first' && separator && !separatorTyped) { // the cluster cannot list folders yet
+      list.separator = ''
+      await read(query, stay, changed)
+    }
     if (number === newest) Object.assign(list, { keys: list.keys ?? [], error: e.message + (list.keys?.length ? ' The keys below may be old.' : '') })
   }
   reading--
@@ -62,14 +74,16 @@ function withOpenKey(keys) {
   return keys
 }
 
-const first = changed => read(`limit=${PAGE}`, [], changed)
-const more = changed => read(`limit=${PAGE}&cursor=${list.next}`, list.keys ?? [], changed)
-const refresh = changed => read(`limit=${Math.min(Math.ceil((list.keys?.length || 1) / PAGE) * PAGE, MOST)}`, [], changed)
+const first = changed => read(`limit=${PAGE}`, null, changed)
+const more = changed => read(`limit=${PAGE}&cursor=${list.next}`, list, changed)
+const refresh = changed => read(`limit=${Math.min(Math.ceil((rows() || 1) / PAGE) * PAGE, MOST)}`, null, changed)
 
 // shownRange returns the query of the keys that the list covers, so that changes of other keys do not reach the page.
+// A folder can have any number of busy keys. Beside folders, the page therefore watches only the open key.
 function shownRange() {
+  if (list.folders.length) return list.open ? parameter('key', list.open.key) : ''
   const last = list.next && list.keys?.at(-1)?.key
-  return `prefix=${encodeURIComponent(list.prefix)}` + (last && last.length < 1024 ? `&end=${encodeURIComponent(last)}%00` : '')
+  return parameter('prefix', list.prefix) + (last && last.length < 1024 ? `&end=${encodeURIComponent(last)}%00` : '')
 }
 
 // follow reads the shown keys again when they change, while the view is visible.
@@ -81,7 +95,8 @@ async function follow(changed) {
     if (range !== shownRange() && (state.cluster?.level?.level ?? 0) >= WATCH_LEVEL) {
       stream?.abort()
       const mine = stream = new AbortController()
-      watch(range = shownRange(), mine.signal, () => { old = true })
+      range = shownRange()
+      if (range) watch(range, mine.signal, () => { old = true })
         .then(end => { if (end === 'ended') setTimeout(() => { if (stream === mine) range = '' }, 1000) })
     }
     if (!reading && (old || performance.now() - readAt > POLL)) {
@@ -94,7 +109,7 @@ async function follow(changed) {
   following = false
 }
 
-// reveal opens a key by its name. If the list does not reach it, the beginning of the name becomes the prefix.
+// reveal opens a key by its name. If the list does not reach it, the name becomes the prefix.
 let revealing = 0
 /** @param {import('./key.js').Name} name */
 async function reveal(name, { changed, point }) {
@@ -103,7 +118,7 @@ async function reveal(name, { changed, point }) {
   setOpen(null)
   if (list.keys) await refresh(changed)
   if (!find()) {
-    list.prefix = name.key ?? textAtStart(name.key_base64)
+    list.prefix = { key: name.key, key_base64: name.key_base64 }
     await first(changed)
   }
   setOpen(find() ?? unsaved.get(idOf(name))?.key)
@@ -114,28 +129,32 @@ async function reveal(name, { changed, point }) {
   focusOn('tr.open button')
 }
 
-function textAtStart(encoded) {
-  try { return /^[ -~]*/.exec(atob(encoded.replaceAll('-', '+').replaceAll('_', '/')))?.[0] ?? '' } catch { return '' } // the address was mistyped
-}
-
-// route follows the address of this view, which may name a key.
-let shownAt = '', named = null
+// route follows the address of this view, which may name a key or a prefix.
+let shownAt = '', named = null, entered = null
 /** @param {URLSearchParams} query */
 export function route(query) {
   const name = { key: query.get('key') ?? undefined, key_base64: query.get('key_base64') ?? undefined }
   shownAt = location.hash
   named = name.key || name.key_base64 ? name : null
+  const prefix = { key: query.get('prefix') ?? undefined, key_base64: query.get('prefix_base64') ?? undefined }
+  entered = prefix.key !== undefined || prefix.key_base64 ? prefix : null
 }
 
 // keys shows the list. changed is called when an answer has come, and point with the key that is open, or with ''.
 export function keys({ changed, point }) {
+  if (entered) {
+    setOpen(null)
+    Object.assign(list, { prefix: entered, folders: [], keys: null, next: '' })
+    entered = null
+    first(changed).then(() => focusOn('.keys .folders a:last-child'))
+  }
   if (named) reveal(named, { changed, point })
   named = null
   if (!list.keys && !newest) first(changed)
   if (list.keys && !following && !document.hidden) follow(changed)
   const { open, creating } = list
   if (open) load(open, list.prefix, changed)
-  const address = '#/keys' + (open ? `?${parameter('key', open.key)}` : '')
+  const address = open ? `#/keys?${parameter('key', open.key)}` : addressOf(list.prefix)
   if (!revealing && shownAt === location.hash && location.hash !== address) history.replaceState(null, '', shownAt = address)
   const toggle = k => {
     setOpen(list.open && idOf(list.open.key) === idOf(k) ? null : k)
@@ -148,23 +167,28 @@ export function keys({ changed, point }) {
       h('th', { scope: 'row' }, button(nameOf(k), () => toggle(k), { class: 'name', 'aria-expanded': String(isOpen) })), h('td', {}, bytes(k.bytes))),
     isOpen && h('tr', { key: `value ${id}`, class: 'more' }, h('td', { colspan: 2 }, details(open, changed, () => refresh(changed))))]
   }
-  const type = e => {
+  const type = change => {
     setOpen(null)
-    Object.assign(list, { prefix: e.target.value, next: '' })
+    Object.assign(list, change, { next: '' })
     clearTimeout(timer)
     timer = setTimeout(() => first(changed), 150)
   }
+  const typePrefix = e => type({ prefix: { key: e.target.value } })
+  const typeSeparator = e => { separatorTyped = true; type({ separator: e.target.value }) }
   const create = draft => { list.creating = draft; changed(); focusOn(draft ? '#name' : '#create') }
   return h('section', { class: 'card keys' },
     h('header', {}, h('label', { for: 'prefix' }, 'Keys that begin with'),
-      h('input', { id: 'prefix', type: 'search', maxlength: 4096, value: list.prefix, oninput: type, ...literal }),
-      button('Reload', () => first(changed)), button('New key', () => create(newKey(list.prefix)), { id: 'create', class: 'main', disabled: Boolean(creating) })),
+      h('input', { id: 'prefix', type: 'search', maxlength: 4096, value: textOf(list.prefix), oninput: typePrefix, ...literal }),
+      h('label', { class: 'separator' }, 'Separator',
+        h('input', { id: 'separator', maxlength: 4096, value: list.separator, oninput: typeSeparator, ...literal })),
+      button('Reload', () => first(changed)), button('New key', () => create(newKey(textOf(list.prefix))), { id: 'create', class: 'main', disabled: Boolean(creating) })),
     creating && createForm(creating, { changed, close: () => create(null), done: () => { list.creating = null; reveal({ key: creating.name }, { changed, point }) } }),
     unsaved.size > 0 && h('p', { key: 'unsaved', class: 'actions' }, h('b', {}, 'Not saved:'),
       [...unsaved.values()].map(({ key }) => button(nameOf(key), () => reveal(key, { changed, point }), { class: 'name', 'aria-label': `Continue with ${nameOf(key)}` }))),
+    path(list.prefix, list.separator),
     list.error && h('p', { key: 'error', class: 'error', role: 'alert' }, list.error),
-    !list.keys ? h('p', { class: 'muted' }, 'Reading…') : !list.keys.length ? !list.error && h('p', { class: 'muted' }, 'There are none.')
-      : h('table', {}, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Key'), h('th', { scope: 'col' }, 'Size'))), h('tbody', {}, list.keys.map(row))),
-    list.keys && list.next && list.keys.length < MOST && h('p', { class: 'foot' }, button(`Show more than ${count(list.keys.length, 'key')}`, () => more(changed))),
-    list.keys && list.next && list.keys.length >= MOST && h('p', { class: 'foot muted' }, 'Type a longer prefix to see the other keys.'))
+    !list.keys ? h('p', { class: 'muted' }, 'Reading…') : !rows() ? !list.error && h('p', { class: 'muted' }, 'There are none.')
+      : h('table', {}, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Key'), h('th', { scope: 'col' }, 'Size'))), h('tbody', {}, list.folders.map(folderRow), list.keys.map(row))),
+    list.keys && list.next && rows() < MOST && h('p', { class: 'foot' }, button(`Show more than ${count(rows(), list.folders.length ? 'row' : 'key')}`, () => more(changed))),
+    list.keys && list.next && rows() >= MOST && h('p', { class: 'foot muted' }, 'Type a longer prefix to see the other keys.'))
 }
