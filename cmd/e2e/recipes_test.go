@@ -64,6 +64,13 @@ lead restarted a step; command curl -so /dev/null -w '%{http_code}' $KV/restarte
 
 	require.Equal(t, []string{"yes", "yes", "no", "1"},
 		run(`for i in 1 2 3; do allowed u 2 && echo yes || echo no; done; curl -sI $KV/rate/u | grep -ci kring-ttl`))
+	require.Equal(t, []string{"put", "delete"}, run(`announce web/1 here; mkfifo events
+(curl() { exec curl "$@"; }; discover web/ >events) &
+while read -r event; do case $event in
+  *'"synced"'*) announce web/1 here; send -X DELETE $KV/services/web/1 ;;
+  *'"put"'*) echo put ;;
+  *'"delete"'*) echo delete; kill $!; break ;;
+esac; done <events`))
 	testTransferRecipe(t, run)
 	testCacheRecipe(t, f)
 }

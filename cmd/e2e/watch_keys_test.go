@@ -23,6 +23,7 @@ func TestWatchKeys(t *testing.T) {
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16})
 	t.Run("recipes", func(t *testing.T) { testRecipes(t, f) })
+	t.Run("renewals", func(t *testing.T) { testRenewals(t, f) })
 	t.Run("command", func(t *testing.T) {
 		f.kring(t, "put", "c/1", "a\x1b")
 		_, out := f.kring(t, "watch", "c/", "--since", "damaged", "--values", "-n", "1")

@@ -34,17 +34,23 @@ type Problem struct {
 	Retryable bool          `json:"retryable"`
 	Outcome   kverr.Outcome `json:"outcome"`
 	RequestID string        `json:"request_id,omitempty"`
-	Keys      []CheckedKey  `json:"keys,omitempty"` // of a transaction whose conditions do not hold
+	Keys      []CheckedKey  `json:"keys,omitempty"` // of a 412 of a transaction, or with current=true
 	Plan      *Plan         `json:"plan,omitempty"` // of a dry run whose operation cannot finish
 }
 
-// CheckedKey is the current state of a key on which a transaction depends.
+// CheckedKey is the current state of a key on which a transaction depends. A single write counts as line 1.
 type CheckedKey struct {
 	Line      uint64 `json:"line"`
 	Key       string `json:"key,omitempty"`
 	KeyBase64 string `json:"key_base64,omitempty"`
 	Version   uint64 `json:"version"` // 0: the key does not exist
 	Failed    bool   `json:"failed"`  // the condition does not hold
+
+	// With current=true, if the key exists. The fields are those of Key.
+	Value           *string `json:"value,omitempty"`
+	ValueBase64     string  `json:"value_base64,omitempty"`
+	ContentType     string  `json:"content_type,omitempty"`
+	ContentEncoding string  `json:"content_encoding,omitempty"`
 }
 
 // Event is something that happened in the cluster.

@@ -7,8 +7,18 @@ const KeysPath = "/v1/kv"
 
 // Keys is a page of a listing, in byte order. A stream (application/x-ndjson) has one Key on each line instead.
 type Keys struct {
-	Keys []Key  `json:"keys"`
+	Keys []Key `json:"keys"`
+	// With separator=, the folders. Those that are not UTF-8 are in PrefixesBase64 (base64url).
+	Prefixes       []string `json:"prefixes,omitempty"`
+	PrefixesBase64 []string `json:"prefixes_base64,omitempty"`
+
 	Next string `json:"next,omitempty"` // cursor= of the next page; empty: this is the last
+}
+
+// Folder is the line of a folder in a stream with separator=.
+type Folder struct {
+	Prefix       string `json:"prefix,omitempty"`
+	PrefixBase64 string `json:"prefix_base64,omitempty"`
 }
 
 // KeyCount is the answer to count=true.

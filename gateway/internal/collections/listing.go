@@ -27,8 +27,41 @@ func isPage(key []byte) bool { return len(key) > 0 && tree.UserKey(key, nil) == 
 // after returns the first key after all that begin with a hidden prefix.
 func after(hidden string) []byte { return []byte(strings.TrimSuffix(hidden, "/") + "0") }
 
-// visible is client.Scan without pages and anchors. It skips them only once it meets one.
+// visible is client.Scan without pages and anchors, and without the folders that have nothing else.
 func (s Store) visible(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
+	if len(r.Separator) == 0 || !hides(r.Prefix) {
+		return s.withoutPages(ctx, r)
+	}
+	return func(yield func(client.Item, error) bool) {
+		wider, count := r, 0
+		if r.Limit > 0 {
+			wider.Limit += len(tree.Hidden)
+		}
+		for item, err := range s.withoutPages(ctx, wider) {
+			shown := true
+			if item.Folder && hides(item.Key) {
+				shown, err = s.hasKeys(ctx, client.Range{Prefix: item.Key, Start: r.Start, End: r.End, Limit: 1})
+			}
+			if !shown && err == nil {
+				continue
+			}
+			count++
+			if !yield(item, err) || err != nil || count == r.Limit {
+				return
+			}
+		}
+	}
+}
+
+func (s Store) hasKeys(ctx context.Context, r client.Range) (bool, error) {
+	for _, err := range s.withoutPages(ctx, r) {
+		return err == nil, err
+	}
+	return false, nil
+}
+
+// withoutPages is client.Scan without pages and anchors. It skips them only once it meets one.
+func (s Store) withoutPages(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
 	if !hides(r.Prefix) && !isPage(r.Prefix) {
 		return s.core.Client.Scan(ctx, r)
 	}
@@ -171,6 +204,16 @@ func (s Store) pack(ctx context.Context, key []byte, v *client.Value, packer *tr
 func (s Store) CountKeys(ctx context.Context, r client.Range) (total uint64, err error) {
 	if isPage(r.Prefix) {
 		return 0, nil
+	}
+	if len(r.Separator) > 0 && hides(r.Prefix) { // a folder can have keys on both sides of the pages
+		r.Limit, r.Values = 0, false
+		for _, err := range s.visible(ctx, r) {
+			if err != nil {
+				return 0, err
+			}
+			total++
+		}
+		return total, nil
 	}
 	for _, hidden := range tree.Hidden {
 		if !hides(r.Prefix) || string(r.Start) >= string(after(hidden)) || len(r.End) > 0 && string(r.End) <= hidden {

@@ -62,21 +62,28 @@ func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.
 		options = append(options, client.IdempotencyKey(id, hashOfListed(ops, listed)))
 	}
 	x.Waits = time.Now()
-	var results []client.OpResult
-	err = x.Fetch(timeout, admission.Cost(len(ops), len(body)), ops[0].Kind == client.OpGet, func(ctx context.Context) (size int, err error) {
-		results, err = srv.transactListed(ctx, ops, listed, options)
-		for i := range results {
-			if ops[i].Kind == client.OpGet { // a write has been applied, so its answer never waits
-				size += len(ops[i].Key) + len(results[i].Value.Value)
+	cost := admission.Cost(len(ops), len(body))
+	run := func(timeout time.Duration) error {
+		var results []client.OpResult
+		err := x.Fetch(timeout, cost, ops[0].Kind == client.OpGet, func(ctx context.Context) (size int, err error) {
+			results, err = srv.transactListed(ctx, ops, listed, options)
+			for i := range results {
+				if ops[i].Kind == client.OpGet { // a write has been applied, so its answer never waits
+					size += len(ops[i].Key) + len(results[i].Value.Value)
+				}
 			}
+			return size, err
+		}, func() { results = nil })
+		x.Node = time.Since(x.Waits)
+		if err != nil {
+			return explainAtomic(err, lines, ops, results)
 		}
-		return size, err
-	}, func() { results = nil })
-	x.Node = time.Since(x.Waits)
-	if err != nil {
-		return explainAtomic(err, lines, ops, results)
+		return srv.sendAtomic(x, form, lines, ops, results)
 	}
-	return srv.sendAtomic(x, form, lines, ops, results)
+	if form.current {
+		return srv.withCurrent(x, timeout, conditionsOf(lines, ops, listed), run)
+	}
+	return run(timeout)
 }
 
 // atomicBodyLimit returns the size of the largest body of a transaction, and the error for a larger one.

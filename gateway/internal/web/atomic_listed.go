@@ -19,8 +19,11 @@ const (
 	listedReads    = 64 // at the same time
 )
 
-// transactListed runs a transaction. listed has the places of its deletes of listed keys. It changes the conditions of these in ops.
+// transactListed runs a transaction. listed has the places of its deletes of listed keys.
 func (srv *Server) transactListed(ctx context.Context, ops []client.Op, listed []int, options []client.Option) ([]client.OpResult, error) {
+	if len(listed) > 0 {
+		ops, listed = slices.Clone(ops), slices.Clone(listed) // expectAbsent changes both
+	}
 	for attempt := 1; ; attempt++ {
 		results, err := srv.transact(ctx, ops, options)
 		if kverr.CodeOf(err) != kverr.PreconditionFailed || attempt == listedAttempts || !onlyGone(results, listed) {

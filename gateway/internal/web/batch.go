@@ -67,6 +67,7 @@ type batch struct {
 type answerForm struct {
 	quiet   bool // only the failed lines
 	summary bool // the last line has the totals
+	current bool // a 412 has the values
 }
 
 // batchAnswer is the encoded answer to one line.
@@ -83,19 +84,23 @@ type batchAnswer struct {
 
 // postBatch serves POST of /v1/batch.
 func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
-	q, err := exchange.ParseQuery(r.URL.RawQuery, "atomic", "quiet", "summary", "timeout")
+	q, err := exchange.ParseQuery(r.URL.RawQuery, "atomic", "quiet", "summary", "timeout", "current")
 	if err != nil {
 		return err
 	}
 	atomic, atomicErr := q.Bool("atomic")
 	quiet, quietErr := q.Bool("quiet")
 	summary, summaryErr := q.Bool("summary")
-	if err := cmp.Or(atomicErr, quietErr, summaryErr); err != nil {
+	current, currentErr := q.Bool("current")
+	if err := cmp.Or(atomicErr, quietErr, summaryErr, currentErr); err != nil {
 		return err
 	}
-	form := answerForm{quiet: quiet, summary: summary || quiet}
+	form := answerForm{quiet: quiet, summary: summary || quiet, current: current}
 	if atomic {
 		return srv.postAtomic(x, r, q, form)
+	}
+	if current {
+		return kverr.New(kverr.BadRequest, "current= is for single writes and transactions: add atomic=true")
 	}
 	b := &batch{
 		server: srv, exchange: x, answerForm: form, caller: srv.core.Caller(exchange.TokenOf(r)), control: http.NewResponseController(x.ResponseWriter),

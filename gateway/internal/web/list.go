@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/folder"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
@@ -46,7 +47,7 @@ type listing struct {
 // listKeys serves GET of /v1/kv.
 func (srv *Server) listKeys(x *exchange.Exchange, r *http.Request) error {
 	q, timeout, err := x.TimedQuery("prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
-		"reverse", "limit", "cursor", "values", "count", "summary", "timeout")
+		"reverse", "limit", "cursor", "values", "count", "summary", "timeout", "separator", "separator_base64")
 	if err != nil {
 		return err
 	}
@@ -99,8 +100,12 @@ func parseListing(q exchange.Query, stream bool) (*listing, error) {
 		_, _ = hash.WriteString(strconv.Itoa(len(*bound.into)) + " ") // a hash never fails
 		_, _ = hash.Write(*bound.into)
 	}
-	l.scope = hash.Sum64()
 	var err error
+	if l.Separator, _, err = q.Key("separator"); err != nil {
+		return nil, err
+	}
+	_, _ = hash.Write(l.Separator)
+	l.scope = hash.Sum64()
 	if l.Reverse, err = q.Bool("reverse"); err != nil {
 		return nil, err
 	}
@@ -127,7 +132,7 @@ func parseListing(q exchange.Query, stream bool) (*listing, error) {
 	return l, nil
 }
 
-// A cursor holds the last key of a page, and what it was a page of. It names no node and no partition, so it stays valid
+// A cursor holds the last key or folder of a page, and what it was a page of. It names no node and no partition, so it stays valid
 // whatever happens to the cluster.
 const cursorFormat = 1
 
@@ -148,13 +153,16 @@ func (l *listing) resume(text string) error {
 	}
 	last := b[10:]
 	if l.cursor(last) != exchange.EncodeBase64(b) {
-		return kverr.New(kverr.BadRequest,
-			"cursor= belongs to another listing: repeat prefix=, start=, end= and reverse= of the page before")
+		same := "prefix=, start=, end= and reverse="
+		if len(l.Separator) > 0 {
+			same = "separator=, " + same
+		}
+		return kverr.Newf(kverr.BadRequest, "cursor= belongs to another listing: repeat %s of the page before", same)
 	}
 	if l.Reverse {
 		l.End = last
 	} else {
-		l.Start = append(last, 0)
+		l.Start = folder.Rule{Separator: l.Separator, PrefixBytes: len(l.Prefix)}.After(last)
 	}
 	return nil
 }
@@ -169,13 +177,13 @@ func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cu
 		if err != nil {
 			return "", err
 		}
-		if page.keys == l.page || size >= maxPageBytes || len(page.text) >= longest {
+		if page.keys+page.folders == l.page || size >= maxPageBytes || page.size() >= longest {
 			return l.cursor(last), nil
 		}
 		if err := page.add(&item, l.Values); err != nil {
 			return "", err
 		}
-		if more := len(page.text) - counted; more >= streamWrites {
+		if more := page.size() - counted; more >= streamWrites {
 			if !admission.Meter(ctx, more) {
 				return "", srv.core.Answers.Full
 			}
@@ -196,7 +204,7 @@ func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *list
 	defer page.release()
 	err := x.FetchPage(timeout, pageCopies*min(most, maxPageBytes), func(ctx context.Context) (size int, err error) {
 		cursor, err = srv.fillPage(ctx, l, page)
-		return len(page.text), err
+		return page.size(), err
 	}, page.drop)
 	if err != nil {
 		return err

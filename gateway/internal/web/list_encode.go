@@ -37,9 +37,14 @@ func viewKey(item *client.Item, values bool) api.Key {
 	return k
 }
 
-// appendKey appends the JSON of a key as a line. It has the fields of viewKey. A text whose JSON takes more than longest bytes
+// appendKey appends the JSON of a key or folder as a line. It has the fields of viewKey. A text whose JSON takes more than longest bytes
 // becomes value_base64, so that POST /v1/batch accepts the line.
 func appendKey(text []byte, item *client.Item, values bool, longest int) []byte {
+	if item.Folder {
+		var f api.Folder
+		f.Prefix, f.PrefixBase64 = exchange.TextOrBase64(item.Key)
+		return append(text, encodeLine(f)...)
+	}
 	begin := len(text)
 	if utf8.Valid(item.Key) {
 		text = jsontext.AppendString(append(text, `{"key":`...), item.Key)

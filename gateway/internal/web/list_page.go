@@ -15,6 +15,9 @@ import (
 type pageText struct {
 	text []byte
 	keys int
+
+	folders                  int
+	prefixes, prefixesBase64 []byte // the elements of these arrays, each after a comma
 }
 
 // keptPageBytes is the largest buffer that is kept for the next page.
@@ -27,12 +30,14 @@ var pageTexts = sync.Pool{New: func() any { return new(pageText) }}
 // newPageText returns an empty page. The caller must release it.
 func newPageText() *pageText {
 	p := pageTexts.Get().(*pageText)
-	p.text, p.keys = append(p.text[:0], pageStart...), 0
+	*p = pageText{text: append(p.text[:0], pageStart...)}
 	return p
 }
 
 // drop empties the page, and frees its memory.
-func (p *pageText) drop() { p.text, p.keys = []byte(pageStart), 0 }
+func (p *pageText) drop() { *p = pageText{text: []byte(pageStart)} }
+
+func (p *pageText) size() int { return len(p.text) + len(p.prefixes) + len(p.prefixesBase64) }
 
 func (p *pageText) release() {
 	if cap(p.text) <= keptPageBytes {
@@ -40,8 +45,12 @@ func (p *pageText) release() {
 	}
 }
 
-// add adds a key. values adds its value and attributes.
+// add adds a key or a folder. values adds its value and attributes.
 func (p *pageText) add(item *client.Item, values bool) error {
+	if item.Folder {
+		p.addFolder(item.Key)
+		return nil
+	}
 	text, a := p.text, &item.Attributes
 	if need := len(item.Key) + len(item.Value) + 256; cap(text)-len(text) < need {
 		text = append(make([]byte, 0, 2*len(text)+need), text...) // append would grow it by only a quarter
@@ -74,12 +83,29 @@ func (p *pageText) add(item *client.Item, values bool) error {
 	return nil
 }
 
+func (p *pageText) addFolder(name []byte) {
+	p.folders++
+	if utf8.Valid(name) {
+		p.prefixes = appendPageString(append(p.prefixes, ",\n    "...), name)
+	} else {
+		p.prefixesBase64 = appendBase64(append(p.prefixesBase64, ",\n    "...), name)
+	}
+}
+
+func (p *pageText) addArray(name string, elements []byte) {
+	if len(elements) > 0 {
+		p.text = fmt.Appendf(p.text, ",\n  %q: [%s\n  ]", name, elements[1:])
+	}
+}
+
 // end returns the whole text. next is the cursor of the next page; empty: this is the last.
 func (p *pageText) end(next string) []byte {
 	if p.keys > 0 {
 		p.text = append(p.text, "\n  "...)
 	}
 	p.text = append(p.text, ']')
+	p.addArray("prefixes", p.prefixes)
+	p.addArray("prefixes_base64", p.prefixesBase64)
 	if next != "" {
 		p.text = appendPageString(append(p.text, ",\n  \"next\": "...), next)
 	}

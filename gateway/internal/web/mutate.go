@@ -48,12 +48,9 @@ func (srv *Server) putKey(x *exchange.Exchange, r *http.Request) error {
 		h.bytes(body)
 	})
 	x.Waits = time.Now()
-	ctx, cancel, err := x.Enter(m.timeout, admission.Cost(1, len(body)))
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	return srv.unlessLocked(ctx, x, &m, func() error { return srv.storeValue(ctx, x, &m, body) })
+	return srv.mutate(x, &m, admission.Cost(1, len(body)), func(ctx context.Context) error {
+		return srv.unlessLocked(ctx, x, &m, func() error { return srv.storeValue(ctx, x, &m, body) })
+	})
 }
 
 // storeValue writes the value of a PUT, and answers.
@@ -83,19 +80,16 @@ func (srv *Server) deleteKey(x *exchange.Exchange, r *http.Request) error {
 		return err
 	}
 	m.identify(r, func(*fingerprint) {})
-	ctx, cancel, err := x.Enter(m.timeout, 1)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	result, err := srv.core.Client.Delete(ctx, m.key, m.options...)
-	x.Node = time.Since(x.Started)
-	x.SetOrigin(&result)
-	if err != nil {
-		return err
-	}
-	x.WriteHeader(http.StatusNoContent)
-	return nil
+	return srv.mutate(x, &m, 1, func(ctx context.Context) error {
+		result, err := srv.core.Client.Delete(ctx, m.key, m.options...)
+		x.Node = time.Since(x.Started)
+		x.SetOrigin(&result)
+		if err != nil {
+			return err
+		}
+		x.WriteHeader(http.StatusNoContent)
+		return nil
+	})
 }
 
 // postKey serves POST. With a body and without incr=, it stores the value as PUT does. With incr=, the answer's body is
@@ -128,20 +122,17 @@ func (srv *Server) postKey(x *exchange.Exchange, r *http.Request) error {
 			h.number(int64(ttl))
 		}
 	})
-	ctx, cancel, err := x.Enter(m.timeout, 1)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	number, result, err := srv.core.Client.Incr(ctx, m.key, delta, m.options...)
-	x.Node = time.Since(x.Started)
-	x.SetOrigin(&result)
-	if err != nil {
-		return err
-	}
-	x.SetETag(result.Version)
-	x.AnswerAs(http.StatusOK, "text/plain; charset=utf-8", strconv.AppendInt(nil, number, 10))
-	return nil
+	return srv.mutate(x, &m, 1, func(ctx context.Context) error {
+		number, result, err := srv.core.Client.Incr(ctx, m.key, delta, m.options...)
+		x.Node = time.Since(x.Started)
+		x.SetOrigin(&result)
+		if err != nil {
+			return err
+		}
+		x.SetETag(result.Version)
+		x.AnswerAs(http.StatusOK, "text/plain; charset=utf-8", strconv.AppendInt(nil, number, 10))
+		return nil
+	})
 }
 
 // mutation is the common part of PUT, POST, PATCH and DELETE.
@@ -151,15 +142,37 @@ type mutation struct {
 	conditions client.Condition
 	options    []client.Option
 	timeout    time.Duration // 0: not set
+	current    bool          // a 412 has the value
+}
+
+// mutate calls write in the request's turn.
+func (srv *Server) mutate(x *exchange.Exchange, m *mutation, cost int, write func(context.Context) error) error {
+	run := func(timeout time.Duration) error {
+		ctx, cancel, err := x.Enter(timeout, cost)
+		if err != nil {
+			return err
+		}
+		defer cancel()
+		return write(ctx)
+	}
+	if !m.current {
+		return run(m.timeout)
+	}
+	// A PATCH of an absent key returns 404, whatever its condition is.
+	c := keyCondition{Condition: m.conditions, key: m.key, mayBeGone: x.Request.Method == http.MethodPatch}
+	return srv.withCurrent(x, m.timeout, []keyCondition{c}, run)
 }
 
 // parseMutation parses the request except for its body and the values of parameters. These are the query parameters
-// that the method allows besides timeout=.
+// that the method allows besides timeout= and current=.
 func parseMutation(x *exchange.Exchange, r *http.Request, parameters ...string) (m mutation, err error) {
 	if m.key, err = keyFromPath(r.URL); err != nil {
 		return m, err
 	}
-	if m.query, m.timeout, err = x.TimedQuery(append(parameters, "timeout")...); err != nil {
+	if m.query, m.timeout, err = x.TimedQuery(append(parameters, "timeout", "current")...); err != nil {
+		return m, err
+	}
+	if m.current, err = m.query.Bool("current"); err != nil {
 		return m, err
 	}
 	if err := exchange.CheckIdempotencyKey(r.Header["Idempotency-Key"]); err != nil {

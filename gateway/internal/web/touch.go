@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"time"
 
@@ -22,18 +23,15 @@ func (srv *Server) touchKey(x *exchange.Exchange, r *http.Request) error {
 		return err
 	}
 	m.identify(r, func(h *fingerprint) { h.number(int64(ttl)) })
-	ctx, cancel, err := x.Enter(m.timeout, 1)
-	if err != nil {
-		return err
-	}
-	defer cancel()
-	result, err := srv.core.Client.Touch(ctx, m.key, ttl, m.options...)
-	x.Node = time.Since(x.Started)
-	x.SetOrigin(&result)
-	if err != nil {
-		return err
-	}
-	x.SetETag(result.Version)
-	x.WriteHeader(http.StatusNoContent)
-	return nil
+	return srv.mutate(x, &m, 1, func(ctx context.Context) error {
+		result, err := srv.core.Client.Touch(ctx, m.key, ttl, m.options...)
+		x.Node = time.Since(x.Started)
+		x.SetOrigin(&result)
+		if err != nil {
+			return err
+		}
+		x.SetETag(result.Version)
+		x.WriteHeader(http.StatusNoContent)
+		return nil
+	})
 }

@@ -102,7 +102,7 @@ func parseWatch(x *exchange.Exchange, r *http.Request) (keys client.Range, o cli
 		raw += "&" + strings.TrimSpace(string(form))
 	}
 	q, err := exchange.ParseQuery(raw, "key", "key_base64", "prefix", "prefix_base64", "start", "start_base64", "end", "end_base64",
-		"initial", "values", "since", exchange.LastEventID)
+		"initial", "values", "since", exchange.LastEventID, "skip_renewals")
 	if err != nil {
 		return keys, o, err
 	}
@@ -122,6 +122,9 @@ func parseWatch(x *exchange.Exchange, r *http.Request) (keys client.Range, o cli
 	}
 	since, _ := q.Lookup("since")
 	o.Since = client.Position(cmp.Or(exchange.LastEventOf(r, q), since)) // a client that reconnects repeats the first URL
+	if o.SkipRenewals, err = q.Bool("skip_renewals"); err != nil {
+		return keys, o, err
+	}
 	o.Initial, err = q.Bool("initial")
 	return keys, o, err
 }

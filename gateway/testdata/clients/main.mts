@@ -14,6 +14,9 @@ for (const text of ["a/b", "a?b", "a#b", "..", "%2e"]) {
   equal((await c.PATCH(kv, touch)).response.status, 204);
   equal((await c.PATCH(kv, touch)).error?.code, "precondition_failed");
   equal((await c.GET(kv, { params: { path }, parseAs: "text" })).data, text);
+  const met = await c.PATCH(kv, { params: { ...touch.params, query: { ttl: "1h", current: true } } });
+  equal(met.error?.keys?.[0].value, text);
+  equal((await json.GET("/v1/kv", { params: { query: { separator: text[0] } } })).data?.prefixes?.[0], text[0]);
   const prefix = { params: { query: { prefix: text } } };
   equal((await json.GET("/v1/kv", prefix)).data?.keys?.[0].key, text);
   equal((await c.DELETE(kv, { params: { path } })).response.status, 204);

@@ -2,11 +2,13 @@ package keys
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -23,12 +25,15 @@ const lsHelp = `List keys in byte order, one on each line: those that begin with
 nodes join, leave or fail. Keys that change during the listing may be missing.
 
 -l adds the version, the size of the value or collection in bytes, and when the key expires. -o json prints a JSON
-object for each key, with key_base64 for a key that is not text.`
+object for each key, with key_base64 for a key that is not text.
+
+--separator / lists one level of a tree: keys with a / after PREFIX appear as their folder, such as config/prod/.`
 
 // lsFlags are the flags of ls.
 type lsFlags struct {
 	cli.ClientFlags
 	start, end, format   string
+	separator            string
 	reverse, long, count bool
 	limit                uint64
 }
@@ -53,6 +58,7 @@ func newLs() *cobra.Command {
 			set("prefix", prefix)
 			set("start", f.start)
 			set("end", f.end)
+			set("separator", f.separator)
 			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 				if f.count {
 					return f.printCount(ctx, cmd.OutOrStdout(), c, query)
@@ -69,6 +75,7 @@ func newLs() *cobra.Command {
 	flags := cmd.Flags()
 	flags.StringVar(&f.start, "start", "", "first key")
 	flags.StringVar(&f.end, "end", "", "end, which is not listed itself")
+	flags.StringVar(&f.separator, "separator", "", "list one level: group keys into folders that end with this text")
 	flags.BoolVarP(&f.reverse, "reverse", "r", false, "begin with the last key")
 	flags.Uint64VarP(&f.limit, "limit", "n", 0, "list at most so many keys")
 	flags.BoolVarP(&f.long, "long", "l", false, "show versions, sizes and expiry times, too")
@@ -110,12 +117,16 @@ func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query 
 		if err != nil {
 			return n, err
 		}
-		for i := range keys.Keys {
-			if err := f.printKey(out, &keys.Keys[i], terminal); err != nil {
+		entries, err := f.entriesOf(keys)
+		if err != nil {
+			return n, err
+		}
+		for _, e := range entries {
+			if err := f.printEntry(out, e, terminal); err != nil {
 				return n, err
 			}
 		}
-		n += uint64(len(keys.Keys))
+		n += uint64(len(entries))
 		if keys.Next == "" {
 			break
 		}
@@ -130,15 +141,45 @@ func (f *lsFlags) page(ctx context.Context, c *rest.Client, query url.Values) (*
 	return rest.Get[api.Keys](ctx, c, api.KeysPath, query)
 }
 
-func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
-	if f.format == output.JSON {
+// lsEntry is a key or a folder.
+type lsEntry struct {
+	key    *api.Key
+	name   []byte
+	folder bool
+}
+
+// entriesOf returns the keys and folders of a page in the order of the listing.
+func (f *lsFlags) entriesOf(page *api.Keys) ([]lsEntry, error) {
+	all := slices.Clip(page.Keys)
+	for _, name := range page.Prefixes {
+		all = append(all, api.Key{Key: name})
+	}
+	for _, name := range page.PrefixesBase64 {
+		all = append(all, api.Key{KeyBase64: name})
+	}
+	entries := make([]lsEntry, len(all))
+	for i := range all {
+		name, _, err := rest.BytesOf(&all[i])
+		if err != nil {
+			return nil, err
+		}
+		entries[i] = lsEntry{key: &all[i], name: name, folder: i >= len(page.Keys)}
+	}
+	slices.SortFunc(entries, func(a, b lsEntry) int { return bytes.Compare(a.name, b.name) })
+	if f.reverse {
+		slices.Reverse(entries)
+	}
+	return entries, nil
+}
+
+func (f *lsFlags) printEntry(w io.Writer, e lsEntry, terminal bool) error {
+	k, key := e.key, string(e.name)
+	switch {
+	case f.format == output.JSON && e.folder:
+		return jsontext.WriteLine(w, api.Folder{Prefix: k.Key, PrefixBase64: k.KeyBase64})
+	case f.format == output.JSON:
 		return jsontext.WriteLine(w, k)
 	}
-	b, _, err := rest.BytesOf(k)
-	if err != nil {
-		return err
-	}
-	key := string(b)
 	if terminal || f.long {
 		key = output.Printable(key)
 	}
@@ -146,11 +187,15 @@ func (f *lsFlags) printKey(w io.Writer, k *api.Key, terminal bool) error {
 		_, err := fmt.Fprintln(w, key)
 		return err
 	}
+	if e.folder {
+		_, err := fmt.Fprintf(w, "%10s  %10s  %-19s  %s\n", "-", "folder", "-", key)
+		return err
+	}
 	expires := "-"
 	if k.Expires != nil {
 		expires = output.LocalStamp(*k.Expires)
 	}
-	_, err = fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
+	_, err := fmt.Fprintf(w, "%10d  %10d  %-19s  %s\n", k.Version, k.Bytes, expires, key)
 	return err
 }
 

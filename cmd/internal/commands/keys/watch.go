@@ -40,6 +40,7 @@ and the changes that a transaction makes to one hash tag are printed whole.`
 type watchFlags struct {
 	cli.ClientFlags
 	exact, initial, values bool
+	skipRenewals           bool
 	since, command, format string
 	limit                  uint64
 	prefix                 string
@@ -68,6 +69,9 @@ func newWatch() *cobra.Command {
 				name: {rest.Base64([]byte(prefix))}, "since": {f.since}, "initial": {strconv.FormatBool(f.initial)},
 				"values": {strconv.FormatBool(f.values || f.command != "")},
 			}
+			if f.skipRenewals { // older gateways refuse the parameter
+				query.Set("skip_renewals", "true")
+			}
 			return f.Session(cmd, func(ctx context.Context, c *rest.Client) error { return f.run(ctx, cmd, c, query) })
 		},
 	}
@@ -77,6 +81,7 @@ func newWatch() *cobra.Command {
 	flags.BoolVar(&f.exact, "exact", false, "watch only the key PREFIX itself")
 	flags.BoolVar(&f.initial, "initial", false, "begin with the present keys")
 	flags.BoolVar(&f.values, "values", false, "print the values, too")
+	flags.BoolVar(&f.skipRenewals, "skip-renewals", false, "leave out touches, which change only a TTL")
 	flags.StringVar(&f.since, "since", "", "resume after this position")
 	flags.StringVar(&f.command, "exec", "", "shell command to run for each change")
 	flags.Uint64VarP(&f.limit, "limit", "n", 0, "end after so many changes")

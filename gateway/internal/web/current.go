@@ -1,0 +1,133 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/gateway/internal/web/problem"
+	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring/client"
+)
+
+// With current=true, a 412 has the values that the conditions met. A failed transaction reports on only one partition,
+// but a retry needs all keys. So the gateway reads them at one moment, and checks the conditions against that state.
+// A failed write has no effect, so it can be ordered at that moment. If all conditions hold by then, it runs again.
+//
+// No further right is needed: a check needs the right to read its key, and the right to write includes that.
+
+const (
+	currentAttempts = 8 // of a write whose conditions keep changing between failing and holding
+	jsonGrowth      = 6 // JSON can be so many times as long as a value
+)
+
+// keyCondition is the condition of a write, or of one line of a transaction.
+type keyCondition struct {
+	client.Condition
+	key       []byte
+	line      uint64 // 0: a single write
+	mayBeGone bool   // an absent key causes no 412
+}
+
+func conditionsOf(lines []uint64, ops []client.Op, listed []int) (conditions []keyCondition) {
+	for i := range ops {
+		if asked := client.AskedBy(ops[i].Options...); !asked.Condition.IsZero() {
+			_, mayBeGone := slices.BinarySearch(listed, i)
+			conditions = append(conditions, keyCondition{asked.Condition, ops[i].Key, lines[i], mayBeGone})
+		}
+	}
+	return conditions
+}
+
+// holds reports whether the condition holds for a version; 0: the key is absent.
+func (c *keyCondition) holds(version uint64) bool {
+	if version == 0 {
+		return c.mayBeGone || !c.IfExists && len(c.IfVersions) == 0
+	}
+	matches := len(c.IfVersions) == 0 || slices.Contains(c.IfVersions, version)
+	return matches && !c.IfAbsent && !slices.Contains(c.IfNotVersions, version)
+}
+
+// failure returns the error for a version at which the condition does not hold.
+func (c *keyCondition) failure(version uint64) *kverr.Error {
+	e := &kverr.Error{Code: kverr.PreconditionFailed, Version: version}
+	if c.line != 0 {
+		e.Message = fmt.Sprintf("nothing was changed: the condition on the key %.100q does not hold", c.key)
+	}
+	return e
+}
+
+// withCurrent calls write with the time that is left, and adds the current values to a failed condition.
+func (srv *Server) withCurrent(
+	x *exchange.Exchange, timeout time.Duration, conditions []keyCondition, write func(time.Duration) error,
+) error {
+	timeout, began := cmp.Or(timeout, srv.core.Limits.DefaultTimeout), time.Now()
+	left := func() time.Duration { return min(timeout, max(timeout-time.Since(began), time.Millisecond)) }
+	for range currentAttempts {
+		if err := write(left()); kverr.CodeOf(err) != kverr.PreconditionFailed || len(conditions) == 0 {
+			return err
+		}
+		states, err := srv.readCurrent(x, left(), conditions)
+		if err != nil {
+			return unreadCurrent(kverr.As(err))
+		}
+		if unmet := unmetBy(conditions, states); unmet.Cause != nil {
+			return unmet
+		}
+	}
+	return kverr.New(kverr.Busy, "the keys have changed during every try; nothing was changed: try again")
+}
+
+// readCurrent reads the keys of the conditions at one moment, and holds the memory for their JSON.
+func (srv *Server) readCurrent(
+	x *exchange.Exchange, timeout time.Duration, conditions []keyCondition,
+) (states []client.OpResult, err error) {
+	gets := make([]client.Op, len(conditions))
+	for i := range conditions {
+		gets[i] = client.Op{Kind: client.OpGet, Key: conditions[i].key}
+	}
+	err = x.Fetch(timeout, admission.Cost(len(gets), 0), true, func(ctx context.Context) (size int, err error) {
+		states, err = srv.transact(ctx, gets, nil)
+		for i := range states {
+			size += len(states[i].Value.Value)
+		}
+		if most := srv.core.Limits.MaxValueBytes; int64(size) > most {
+			return 0, kverr.Newf(kverr.ValueTooLarge, "together they exceed %d bytes: leave out current=", most)
+		}
+		return jsonGrowth * size, err
+	}, func() { states = nil })
+	return states, err
+}
+
+// unreadCurrent returns the error for values that could not be read. The write is known to have had no effect.
+func unreadCurrent(cause *kverr.Error) error {
+	code := cause.Code
+	if code == kverr.OutcomeUnknown {
+		code = kverr.Unavailable
+	}
+	return kverr.Retry(code, cause.RetryAfter,
+		"a condition has failed and nothing was changed, but the current values cannot be returned: "+cause.Message)
+}
+
+// unmetBy checks the conditions. If all hold, the result has no Cause.
+func unmetBy(conditions []keyCondition, states []client.OpResult) *problem.Unmet {
+	unmet := &problem.Unmet{}
+	for i := range conditions {
+		c, state := &conditions[i], &states[i]
+		failed := !c.holds(state.Version)
+		if failed && unmet.Cause == nil {
+			unmet.Cause = c.failure(state.Version)
+		}
+		k := viewKey(&client.Item{Key: c.key, Value: state.Value.Value, Attributes: state.Attributes}, state.Err == nil)
+		unmet.Keys = append(unmet.Keys, api.CheckedKey{
+			Line: max(c.line, 1), Key: k.Key, KeyBase64: k.KeyBase64, Version: state.Version, Failed: failed,
+			Value: k.Value, ValueBase64: k.ValueBase64, ContentType: k.ContentType, ContentEncoding: k.ContentEncoding,
+		})
+	}
+	return unmet
+}
