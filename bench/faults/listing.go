@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -13,6 +14,19 @@ type Lister interface {
 	// List returns a page of the keys that begin with prefix, in order, and the cursor of the next page. An empty cursor
 	// requests the first page, and marks the last one.
 	List(ctx context.Context, prefix, cursor string) (keys []string, next string, err error)
+}
+
+// levelLister is a Lister that can list folders. A page has its keys and folders in one order.
+type levelLister interface {
+	listLevel(ctx context.Context, prefix, separator, cursor string) (entries []string, next string, err error)
+}
+
+// listedSeparator groups the numbered keys into folders of 1, 10 and 100 keys.
+const listedSeparator = "1"
+
+// tooOld reports whether a cluster has refused a parameter that its release or level lacks.
+func tooOld(err error) bool {
+	return kverr.CodeOf(err) == kverr.UpgradeFirst || err != nil && strings.Contains(err.Error(), "unknown query parameter")
 }
 
 // listings writes keys that never change, and then lists them again and again. Every listing must have each key once, in
@@ -31,9 +45,13 @@ type listingClient struct {
 	written int
 	cursor  string
 	seen    []string // by the listing in progress
+	folders bool     // that listing has a separator, as every second one does
 }
 
-const listedKeys = 200
+const (
+	listedKeys = 200
+	levelEvery = 25 // writes between two listings with folders, so that short runs have some
+)
 
 func newListings(s *shared, lister Lister) *listings {
 	w := &listings{shared: s, lister: lister, whole: newFindings("a listing has every key once, in order", "listings")}
@@ -58,6 +76,10 @@ func (c *listingClient) prefix() string {
 func (c *listingClient) key(i int) string { return fmt.Sprintf("%s%04d", c.prefix(), i) }
 
 func (c *listingClient) step(ctx context.Context) {
+	if lister, ok := c.w.lister.(levelLister); ok && c.folders {
+		c.pageOfLevel(ctx, lister)
+		return
+	}
 	if c.written == listedKeys {
 		_ = c.page(ctx) // counted; the next step tries again
 		return
@@ -67,6 +89,7 @@ func (c *listingClient) step(ctx context.Context) {
 	c.w.tally.count(kindPut, err, call)
 	if err == nil {
 		c.written++
+		c.folders = c.written%levelEvery == 0
 	}
 }
 
@@ -81,9 +104,36 @@ func (c *listingClient) page(ctx context.Context) error {
 	c.seen, c.cursor = append(c.seen, keys...), next
 	if next == "" {
 		c.judge()
-		c.seen = nil
+		c.seen, c.folders = nil, c.written == listedKeys
 	}
 	return nil
+}
+
+// pageOfLevel is page for a listing with folders.
+func (c *listingClient) pageOfLevel(ctx context.Context, lister levelLister) {
+	call := c.w.clock.Now()
+	entries, next, err := lister.listLevel(ctx, c.prefix(), listedSeparator, c.cursor)
+	if tooOld(err) {
+		c.seen, c.cursor, c.folders = nil, "", false
+		return
+	}
+	c.w.tally.count(kindGet, err, call)
+	if err != nil {
+		return
+	}
+	c.seen, c.cursor = append(c.seen, entries...), next
+	if next != "" {
+		return
+	}
+	want := make([]string, c.written)
+	for i := range want {
+		want[i] = c.prefix() + strings.SplitAfter(strings.TrimPrefix(c.key(i), c.prefix()), listedSeparator)[0]
+	}
+	c.w.whole.checked(1)
+	if want = slices.Compact(want); !slices.Equal(c.seen, want) {
+		c.w.whole.violation("a listing with a separator has %q instead of %q", c.seen, want)
+	}
+	c.seen, c.folders = nil, false
 }
 
 func (c *listingClient) judge() {
@@ -111,7 +161,7 @@ func (c *listingClient) judge() {
 // audit makes one more listing.
 func (w *listings) audit(ctx context.Context) {
 	for _, c := range w.all {
-		c.cursor, c.seen = "", nil
+		c.cursor, c.seen, c.folders = "", nil, false
 		attempts := 0
 		for again := true; again; again = c.cursor != "" {
 			err := c.page(ctx)

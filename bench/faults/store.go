@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -99,7 +100,14 @@ const listedPage = "20"
 
 // List implements Lister.
 func (r *REST) List(ctx context.Context, prefix, cursor string) (keys []string, next string, err error) {
+	return r.listLevel(ctx, prefix, "", cursor)
+}
+
+func (r *REST) listLevel(ctx context.Context, prefix, separator, cursor string) (keys []string, next string, _ error) {
 	query := url.Values{"prefix": {prefix}, "limit": {listedPage}, "cursor": {cursor}}
+	if separator != "" {
+		query.Set("separator", separator)
+	}
 	a, err := r.target.Send(ctx, bench.Request{Method: http.MethodGet, Path: "/v1/kv", Query: query.Encode()})
 	if err != nil {
 		return nil, "", err
@@ -108,13 +116,18 @@ func (r *REST) List(ctx context.Context, prefix, cursor string) (keys []string, 
 		Keys []struct {
 			Key string `json:"key"`
 		} `json:"keys"`
-		Next string `json:"next"`
+		Prefixes []string `json:"prefixes"`
+		Next     string   `json:"next"`
 	}
 	if err := json.Unmarshal(a.Body, &page); err != nil {
 		return nil, "", kverr.Newf(kverr.Internal, "the answer is no page of keys: %v", err)
 	}
 	for _, k := range page.Keys {
 		keys = append(keys, k.Key)
+	}
+	if len(page.Prefixes) > 0 {
+		keys = append(keys, page.Prefixes...)
+		slices.Sort(keys)
 	}
 	return keys, page.Next, nil
 }

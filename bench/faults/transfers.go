@@ -92,6 +92,9 @@ func (c *transferClient) step(ctx context.Context) {
 		{Key: w.keys[to], Value: strconv.Itoa(balances[to] + amount), IfVersion: found[to].Version},
 	})
 	w.tally.count(kindTransfer, err, call)
+	if store, ok := w.transactor.(currentReporter); ok && err == nil && amount%4 == 0 {
+		w.checkCurrent(ctx, store, found)
+	}
 }
 
 // read returns all accounts and checks their total. It returns no balances if it has just opened the accounts.

@@ -4,7 +4,9 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -12,8 +14,10 @@ import (
 	"net/url"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/internal/system"
 )
 
@@ -36,22 +40,48 @@ type Change struct {
 
 // Watch implements Watcher. It uses any of the gateways.
 func (r *REST) Watch(ctx context.Context, prefix, since string, take func(Change)) error {
+	return r.watch(ctx, prefix, since, false, take)
+}
+
+// renewer is a Watcher that can renew keys, and leave the renewals out of a watch.
+type renewer interface {
+	renew(ctx context.Context, key string) error
+	watch(ctx context.Context, prefix, since string, skipRenewals bool, take func(Change)) error
+}
+
+func (r *REST) renew(ctx context.Context, key string) error {
+	_, err := r.send(ctx, bench.Request{Method: http.MethodPatch, Key: []byte(key), Query: "ttl=none"})
+	return err
+}
+
+// open sends a request to any of the gateways, on a connection of its own.
+func (r *REST) open(ctx context.Context, method, target string, body io.Reader) (*http.Response, error) {
 	c := r.target.Config()
-	query := url.Values{"prefix": {prefix}, "since": {since}, "initial": {"true"}, "values": {"true"}}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Addresses[rand.IntN(len(c.Addresses))]+"/v1/watch?"+query.Encode(), nil)
+	request, err := http.NewRequestWithContext(ctx, method, c.Addresses[rand.IntN(len(c.Addresses))]+target, body)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	request.Header.Set("Accept", "application/x-ndjson")
 	if c.Token != "" {
 		request.Header.Set("Authorization", "Bearer "+c.Token)
 	}
 	transport := &http.Transport{TLSClientConfig: c.TLS, DisableKeepAlives: true, DialContext: system.Dialer(new(net.Dialer))}
-	answer, err := transport.RoundTrip(request)
+	return transport.RoundTrip(request)
+}
+
+func (r *REST) watch(ctx context.Context, prefix, since string, skipRenewals bool, take func(Change)) error {
+	query := url.Values{"prefix": {prefix}, "since": {since}, "initial": {"true"}, "values": {"true"}}
+	if skipRenewals {
+		query.Set("skip_renewals", "true")
+	}
+	answer, err := r.open(ctx, http.MethodGet, "/v1/watch?"+query.Encode(), nil)
 	if err != nil {
 		return err
 	}
 	defer answer.Body.Close()
+	if answer.StatusCode == http.StatusBadRequest || answer.StatusCode == http.StatusNotImplemented {
+		return fmt.Errorf("the watch returned %s: %w", answer.Status, errors.ErrUnsupported)
+	}
 	if answer.StatusCode != http.StatusOK {
 		return fmt.Errorf("the watch returned %s", answer.Status)
 	}
@@ -81,6 +111,7 @@ type watchClient struct {
 	number int
 	writes int
 	stop   context.CancelFunc
+	renews atomic.Bool // it also renews its keys, and its watch must leave that out
 
 	mu       sync.Mutex
 	keys     map[string]*watchedKey
@@ -138,6 +169,8 @@ func (c *watchClient) key(name string) *watchedKey {
 
 func (c *watchClient) step(ctx context.Context) {
 	if c.stop == nil {
+		_, canRenew := c.w.watcher.(renewer)
+		c.renews.Store(canRenew && c.number%2 == 1)
 		var watching context.Context
 		watching, c.stop = context.WithCancel(ctx)
 		c.w.running.Go(func() { c.watch(watching) })
@@ -162,8 +195,12 @@ func (c *watchClient) step(ctx context.Context) {
 	c.w.tally.count(kindPut, err, call)
 	if err == nil {
 		c.mu.Lock()
-		defer c.mu.Unlock()
 		k.acknowledged = append(k.acknowledged, value)
+		c.mu.Unlock()
+	}
+	if err == nil && value != "" && c.renews.Load() {
+		call = c.w.clock.Now()
+		c.w.tally.count(kindPut, c.w.watcher.(renewer).renew(ctx, name), call)
 	}
 }
 
@@ -172,12 +209,21 @@ func (c *watchClient) watch(ctx context.Context) {
 	for pause(ctx, askPause) {
 		stream, cancel := context.WithTimeout(ctx, [...]time.Duration{watchLong, watchBriefly}[c.number%2])
 		versions := make(map[string]uint64)
-		err := c.w.watcher.Watch(stream, c.prefix(), c.position, func(change Change) { c.take(change, versions) })
+		err := c.stream(stream, func(change Change) { c.take(change, versions) })
 		cancel()
 		c.mu.Lock()
 		c.broken = err
 		c.mu.Unlock()
 	}
+}
+
+func (c *watchClient) stream(ctx context.Context, take func(Change)) error {
+	if !c.renews.Load() {
+		return c.w.watcher.Watch(ctx, c.prefix(), c.position, take)
+	}
+	err := c.w.watcher.(renewer).watch(ctx, c.prefix(), c.position, true, take)
+	c.renews.Store(!errors.Is(err, errors.ErrUnsupported)) // an older cluster
+	return err
 }
 
 // take records an event. Only a new stream may repeat changes, so versions has those of this stream.
@@ -206,6 +252,10 @@ func (c *watchClient) take(change Change, versions map[string]uint64) {
 		}
 		versions[change.Key], c.key(change.Key).stale = change.Version, false
 		if k := c.key(change.Key); change.Version > k.version {
+			renewal := change.Event == "put" && len(k.seen) > 0 && k.seen[len(k.seen)-1] == change.Value
+			if renewal && c.renews.Load() && !c.resync {
+				c.w.every.violation("key %q: version %d is only a renewal", change.Key, change.Version)
+			}
 			k.seen, k.version = append(k.seen, change.Value), change.Version
 		}
 	}
