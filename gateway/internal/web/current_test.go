@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"testing"
@@ -44,4 +45,19 @@ func TestCurrentValuesOfATransaction(t *testing.T) {
 	require.Contains(t, h.post("/v1/batch?current=true", lines).problem(t).Detail, "add atomic=true")
 	h.twin.put("b", strings.Repeat("v", int(h.server.core.Limits.MaxValueBytes)), client.Attributes{})
 	require.Contains(t, h.post(target, lines).problem(t).Detail, "leave out current=")
+}
+
+// A 412 must not show a state in which its conditions hold.
+func TestAWriteRunsAgainIfItsConditionHoldsByThen(t *testing.T) {
+	h := start(t)
+	h.twin.mu.Lock()
+	h.twin.before = func(_ context.Context, op string, _ []byte) error {
+		if op == "atomic" {
+			h.twin.put("k", "created meanwhile", client.Attributes{})
+		}
+		return nil
+	}
+	h.twin.mu.Unlock()
+	require.Equal(t, 204, h.do(http.MethodPut, "/v1/kv/k?current=true", []byte("new"), "If-Match: *").StatusCode)
+	require.Equal(t, "new", string(h.do(http.MethodGet, "/v1/kv/k", nil).body))
 }
