@@ -91,7 +91,7 @@ func inBubble(t *testing.T, f func() (code int)) {
 	go func() {
 		code := awaitEnd(ended, &seconds)
 		pprof.StopCPUProfile()
-		syscall.Exit(code) // os.Exit(0) panics in a test
+		os.Exit(code) // writes the coverage data
 	}()
 	synctest.Test(t, func(*testing.T) {
 		<-time.After(time.Until(today)) // a bubble begins in the year 2000, and real files have real dates

@@ -30,14 +30,20 @@ type quietRedis struct{}
 
 func (quietRedis) Printf(context.Context, string, ...any) {}
 
-func (c *cluster) startRedisLoad(token string) *redisLoad {
+// redisClients returns a client for each gateway. They repeat no command.
+func (c *cluster) redisClients() (all []*redis.Client) {
 	redis.SetLogger(quietRedis{})
-	l := &redisLoad{cluster: c}
 	for _, address := range addressesOf(c.of(identity.Gateway), "", redisPort) {
-		l.clients = append(l.clients, redis.NewClient(&redis.Options{
-			Addr: address, Password: token, Dialer: system.Dialer(&plainDialer), MaxRetries: -1, ContextTimeoutEnabled: true,
+		all = append(all, redis.NewClient(&redis.Options{
+			Addr: address, Password: c.firstToken(), Dialer: system.Dialer(&plainDialer),
+			MaxRetries: -1, ContextTimeoutEnabled: true,
 		}))
 	}
+	return all
+}
+
+func (c *cluster) startRedisLoad() *redisLoad {
+	l := &redisLoad{cluster: c, clients: c.redisClients()}
 	l.wait = c.beside(func() {
 		for ; !l.stopped; c.sleep(c.between(0, time.Second)) {
 			if c.chance(70) {

@@ -30,13 +30,28 @@ type clients struct {
 	sent     atomic.Int64 // bytes of large values
 }
 
+// firstToken is empty if the clusters need none.
+func (w *world) firstToken() string {
+	if w.security == nil {
+		return ""
+	}
+	return w.security.token
+}
+
+func (c *cluster) clientConfig() client.Config {
+	config := client.Config{
+		Seeds: client.StaticSeeds(addressesOf(c.of(identity.Coordinator), "", grpcPort)...), Zone: c.servers[0].zone,
+		Logger: slog.New(logHandler{logs: c.logs, member: "client", process: c.desk}),
+	}
+	if c.security != nil {
+		config.Security = client.Security{CAFile: c.security.dir + "/ca.pem", Token: c.firstToken}
+	}
+	return config
+}
+
 func (c *cluster) startClients() *clients {
 	all := &clients{cluster: c}
-	token, security := "", client.Security{}
-	if c.security != nil {
-		token = c.security.token
-		security = client.Security{CAFile: c.security.dir + "/ca.pem", Token: func() string { return token }}
-	}
+	token := c.firstToken()
 	config := faults.LoadConfig{
 		HotKeys: 1, Registers: 2, Inserts: 1, Expiring: -1, Listings: 1, Bank: 1, Watchers: 2, Transfers: 1, Appends: 1,
 		MixedSizes: c.chance(25), Pause: 700 * time.Millisecond,
@@ -59,18 +74,15 @@ func (c *cluster) startClients() *clients {
 			c.sleep(time.Second)
 		}
 	})
-	opened := need(ask(c.world, func(ctx context.Context) (*client.Client, error) {
-		return client.Open(ctx, client.Config{
-			Seeds: func() []string { return *seeds.Load() }, Security: security, Zone: c.servers[0].zone,
-			Logger: slog.New(logHandler{logs: c.logs, member: "client", process: c.desk}),
-		})
-	}))
+	ofClient := c.clientConfig()
+	ofClient.Seeds = func() []string { return *seeds.Load() }
+	opened := need(ask(c.world, func(ctx context.Context) (*client.Client, error) { return client.Open(ctx, ofClient) }))
 	config.Prefix, config.MixedSizes, config.Transfers, config.Watchers = "go/", false, 0, 1
 	all.loads["the Go client"] = c.newLoad(goStore{opened}, config)
 	for _, load := range all.loads {
 		load.Start(context.Background())
 	}
-	all.redis = c.startRedisLoad(token)
+	all.redis = c.startRedisLoad()
 	return all
 }
 

@@ -66,6 +66,9 @@ type cluster struct {
 
 	trueClocks bool // no wall clock is ever wrong, so that a client can check the moments of expiries
 
+	everDamaged bool // a bit has flipped
+	lostCopies  bool // a partition has lost all its copies
+
 	// What the operators have done.
 	replicas      int
 	snapshotTakes time.Duration // at least, because of the rate limit

@@ -186,6 +186,7 @@ func (c *cluster) destroyPartition(begun func()) (r result, announced []uint32) 
 	})
 	c.say("  of %v", lost)
 	c.causes += 2 * len(lost) // each fails, and is filled again
+	c.lostCopies = true
 	release := c.hold(lost...)
 	for _, s := range lost {
 		s.kill()

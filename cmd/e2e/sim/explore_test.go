@@ -21,7 +21,7 @@ type acts struct {
 func actNames() (names []string) {
 	for _, a := range []acts{
 		faultActs(), aimedFaults(nil), nodeOperations(), settingOperations(), recoveries(), calmOperations(), effects(), namedFaults(),
-		disasters(nil), switches(nil),
+		stateFaults(nil), disasters(nil), switches(nil),
 	} {
 		for name := range a.all {
 			names = append(names, a.kind+" "+name)
@@ -66,7 +66,7 @@ const rounds = 2
 
 // explore is the scenario of a seed: storms under load, changes in calm weather, and then recoveries that lose data.
 func (w *world) explore() {
-	if w.chance(10) {
+	if w.chance(20) {
 		w.secure()
 	}
 	c := w.newCluster("", w.randomShape())
@@ -82,9 +82,11 @@ func (w *world) explore() {
 	if p == nil && w.chance(40) {
 		auditBackups = load.startBackups()
 	}
+	racing := c.startRivals()
 	for range rounds {
 		c.storm(p)
 	}
+	racing.stop()
 	auditBackups() // backups would take a part of the rate of the next moves
 	if alone := pick(w, effects(), effects(), namedFaults()); alone.try(c, alone.some(w, 100)...) {
 		c.heal()
@@ -95,6 +97,13 @@ func (w *world) explore() {
 		c.heal()
 	}
 	load.audit()
+	racing.audit(p)
+	// These faults bring their own clients, and time is cheaper without the loads.
+	for _, name := range stateFaults(kept).some(w, 40) {
+		if stateFaults(kept).try(c, name) {
+			c.heal()
+		}
+	}
 	auditTTLs()
 	c.awaitPlacement()
 	c.checkLatencies(kept)

@@ -204,7 +204,7 @@ func (c *cluster) damage(s *server, ending string, begun func()) {
 	if name := flipBit(s.files, ending, c.random); name != "" {
 		begun()
 		c.say("  in %s of %s", name, s)
-		c.fragile, c.damaged, s.flipped = true, true, true
+		c.fragile, c.damaged, c.everDamaged, s.flipped = true, true, true, true
 		c.history.noteLoss(s.String(), allPartitions)
 		c.afterHealing = append(c.afterHealing, s.trouble())
 	}

@@ -57,23 +57,28 @@ func (l *ledger) add(c *cluster, count int) {
 	})
 }
 
+// export returns the values of all keys with a prefix.
+func (c *cluster) export(prefix string) (map[string]string, error) {
+	values := map[string]string{}
+	return ask(c.world, func(ctx context.Context) (map[string]string, error) {
+		return values, c.rest.Export(ctx, []byte(prefix), func(text []byte) error {
+			var line ledgerLine
+			err := json.Unmarshal(text, &line)
+			values[line.Key] = line.Value
+			return err
+		}, func() bool { return false })
+	})
+}
+
 // missing returns the keys that a listing of the cluster lacks, or has with another value.
 func (l *ledger) missing(c *cluster) ([]string, error) {
 	left := maps.Clone(l.values)
-	return ask(c.world, func(ctx context.Context) ([]string, error) {
-		err := c.rest.Export(ctx, []byte(ledgerPrefix), func(text []byte) error {
-			var line ledgerLine
-			err := json.Unmarshal(text, &line)
-			if left[line.Key] == line.Value {
-				delete(left, line.Key)
-			}
-			return err
-		}, func() bool { return false })
-		if err != nil {
-			return nil, err
-		}
-		return slices.Sorted(maps.Keys(left)), nil
-	})
+	found, err := c.export(ledgerPrefix)
+	if err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(left, func(key, value string) bool { return found[key] == value })
+	return slices.Sorted(maps.Keys(left)), nil
 }
 
 func (l *ledger) audit(c *cluster) {

@@ -15,7 +15,8 @@ import (
 
 // logs collects the log lines of all members in one file, and counts them.
 type logs struct {
-	began time.Time
+	began  time.Time
+	damage sync.Map // the last message of each member that reports damage
 
 	mu     sync.Mutex
 	out    *bufio.Writer
@@ -80,6 +81,9 @@ func (h logHandler) Handle(_ context.Context, r slog.Record) error {
 		return true
 	})
 	l := h.logs
+	if r.Level >= slog.LevelWarn && reportsDamage.MatchString(r.Message) {
+		l.damage.Store(h.member, r.Message)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.counts[h.member] == nil {

@@ -67,6 +67,7 @@ func simulate(t *testing.T, seed uint64, scenario func(*world), flags ...string)
 		"-known=" + *known, fmt.Sprint("-debug=", *debug),
 	}, flags...)...)
 	child.Env = []string{"GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=8GiB", "GODEBUG=tracebacklabels=1", "TMPDIR=" + filepath.Join(dir, "files")}
+	child.Env = append(child.Env, "GOCOVERDIR="+os.Getenv("GOCOVERDIR")) // go test -cover merges all data there
 	output, ended := child.CombinedOutput()
 	if child.ProcessState == nil {
 		return o, ended

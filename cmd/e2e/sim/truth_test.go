@@ -142,6 +142,7 @@ func (o *observer) look() {
 		return v, errors.Join(client.JSON(ctx, api.RingPath, nil, &v.ring), client.JSON(ctx, api.MembersPath, nil, &v.members),
 			client.JSON(ctx, api.ClusterPath, nil, &v.cluster), client.JSON(ctx, api.OperationsPath, nil, &v.operations))
 	})
+	o.checkAlarms(&v.cluster)
 	o.epochs.note(o.cluster, &v.ring)
 	o.check(truth, v.ring.TableVersion != o.lastMap.TableVersion || slices.Equal(v.ring.Members, o.lastMap.Members) || o.setBack,
 		"two partition maps of version %d have different members: %v and %v", v.ring.TableVersion, v.ring.Members, o.lastMap.Members)

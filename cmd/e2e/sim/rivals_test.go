@@ -1,0 +1,192 @@
+//go:build sim
+
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/kringdb/kring/cmd/internal/identity"
+	"github.com/kringdb/kring/cmd/internal/rest"
+)
+
+// rivalsPrefix has no key with a TTL, because a standby expires keys by its own clock.
+const rivalsPrefix = "rivals/"
+
+// rivals are clients that race, delete and are refused. Any request may fail, and may still take effect later.
+type rivals struct {
+	*cluster
+	overREST  []*rest.Client // one for each gateway
+	overRedis []*redis.Client
+	renamed   map[string]bool // whether the rename of each key was acknowledged
+	unread    *unreadKeys
+	stopped   bool
+	running   []func()
+}
+
+// startRivals needs a whole cluster.
+func (c *cluster) startRivals() *rivals {
+	r := &rivals{cluster: c, overRedis: c.redisClients(), renamed: map[string]bool{}, unread: c.watchUnreadKeys()}
+	for _, address := range c.gateways() {
+		r.overREST = append(r.overREST, need(rest.New([]string{address})))
+	}
+	r.fillCollections()
+	if c.security != nil {
+		r.useRevokedToken()
+	}
+	r.inTurn(r.repeatAtOnce, r.rename, r.unread.write)
+	r.inTurn(r.raceScripts, r.raceWatches, r.raceInCollections)
+	return r
+}
+
+// inTurn repeats the steps until the rivals stop. Each call gets a new number.
+func (r *rivals) inTurn(steps ...func(n int)) {
+	r.running = append(r.running, r.beside(func() {
+		for n := 0; !r.stopped; n++ {
+			steps[n%len(steps)](n)
+			r.sleep(r.between(0, time.Second))
+		}
+	}))
+}
+
+func (r *rivals) stop() {
+	r.stopped = true
+	for _, wait := range r.running {
+		wait()
+	}
+}
+
+// audit needs a whole cluster. p may be nil.
+func (r *rivals) audit(p *protection) {
+	r.await("the collections are read", r.checkCollections)
+	r.await("each renamed key has one name", r.brokenRename)
+	r.unread.audit()
+	if p != nil {
+		p.awaitSameKeys(rivalsPrefix)
+	}
+}
+
+// race runs the sides 0 and 1 at about the same time.
+func (r *rivals) race(run func(side int)) {
+	defer r.beside(func() { run(0) })()
+	r.sleep(pick(r.world, 0, r.between(0, 5*time.Millisecond)))
+	run(1)
+}
+
+// repeatAtOnce sends one increment twice, as a proxy that hedges does.
+func (r *rivals) repeatAtOnce(n int) {
+	r.race(func(int) { r.incrementOnce(pick(r.world, r.overREST...), fmt.Sprint(rivalsPrefix, "once/", n)) })
+}
+
+// incrementOnce always sends the same idempotency key, so the sum must stay 1.
+func (c *cluster) incrementOnce(gateway *rest.Client, key string) {
+	sum, err := ask(c.world, func(ctx context.Context) (int64, error) {
+		sum, _, err := gateway.Incr(ctx, []byte(key), 1, 0, rest.Mutation{IdempotencyKey: "once"})
+		return sum, err
+	})
+	if c.answered("an idempotency key", err) {
+		c.check(safety, sum == 1, "one Idempotency-Key has incremented %s %d times", key, sum)
+	}
+}
+
+// answered logs a failed request, and counts the others. So the totals of a search show a check that never runs.
+func (w *world) answered(what string, err error) bool {
+	if err != nil {
+		w.logs.write(fmt.Sprintf("%8.3f   no check of %s: %v\n", time.Since(w.began).Seconds(), what, err))
+		return false
+	}
+	w.outcome.Counts["checked "+what]++
+	return true
+}
+
+func (c *cluster) transact(lines ...string) error {
+	_, err := ask(c.world, func(ctx context.Context) (any, error) {
+		return c.rest.Atomic(ctx, []byte(strings.Join(lines, "\n")), "")
+	})
+	return err
+}
+
+func putLine(key string) string { return fmt.Sprintf(`{"key":%q,"value":"x"}`, key) }
+
+// rename deletes within a transaction. The first key's partition decides, so each line comes first at times.
+func (r *rivals) rename(n int) {
+	key := fmt.Sprint(rivalsPrefix, "renamed/", n)
+	if !r.answered("a key to rename", r.transact(putLine(key+"/old"))) {
+		return
+	}
+	lines, first := []string{fmt.Sprintf(`{"op":"delete","key":"%s/old"}`, key), putLine(key + "/new")}, r.random.IntN(2)
+	r.renamed[key] = r.answered("a rename", r.transact(lines[first], lines[1-first]))
+}
+
+func (r *rivals) brokenRename() error {
+	values, err := r.export(rivalsPrefix)
+	if err != nil {
+		return err
+	}
+	for key, acknowledged := range r.renamed {
+		hasOld, hasNew := values[key+"/old"] != "", values[key+"/new"] != ""
+		if hasOld == hasNew || acknowledged && hasOld {
+			return fmt.Errorf("%s: old name: %t, new name: %t, acknowledged: %t", key, hasOld, hasNew, acknowledged)
+		}
+	}
+	return nil
+}
+
+// useRevokedToken asks most often while a gateway starts, and may not know the tokens yet.
+func (r *rivals) useRevokedToken() {
+	created := r.insist(words("token create revoked --read %s", ledgerPrefix)).output
+	options := rest.Options{Token: strings.Fields(created[strings.Index(created, "kring_"):])[0]}
+	r.insist(words("token revoke revoked"))
+	for _, s := range r.of(identity.Gateway) {
+		gateway := need(rest.NewWith([]string{"http://" + s.address(httpPort)}, options))
+		r.running = append(r.running, r.beside(func() {
+			for ; !r.stopped; r.sleep(100 * time.Millisecond) {
+				if s.run != nil && (time.Since(s.since) < time.Second || r.chance(5)) {
+					r.checkRefused(s, gateway)
+				}
+			}
+		}))
+	}
+}
+
+func (r *rivals) checkRefused(s *server, gateway *rest.Client) {
+	a, err := ask(r.world, func(ctx context.Context) (rest.Answer, error) {
+		return gateway.Get(ctx, []byte(ledgerPrefix+"0"))
+	})
+	if !r.check(safety, err != nil, "%s has accepted a revoked token", s) {
+		must(a.Body.Close())
+	}
+	if _, refused := errors.AsType[*rest.Problem](err); refused {
+		r.answered("a revoked token", nil)
+	}
+}
+
+// Without faults, each rival must get answers.
+func TestRivals(t *testing.T) {
+	search(t, "sim-cluster TEST_FLAGS=-run=TestRivals", 1, func(w *world) {
+		w.secure()
+		c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 8, Replicas: 3, MinInSync: 2})
+		p := c.protect(c.newLedger())
+		c.observe()
+		r := c.startRivals()
+		for _, what := range []string{
+			"an idempotency key", "a rename", "an expiry", "a script", "WATCH", "a move of elements", "collections",
+			"a revoked token",
+		} {
+			c.await("checks of "+what, func() error {
+				if count := w.outcome.Counts["checked "+what]; count < 5 {
+					return fmt.Errorf("only %d", count)
+				}
+				return nil
+			})
+		}
+		r.stop()
+		r.audit(p)
+	})
+}
