@@ -194,27 +194,35 @@ func (l *ledger) cutPowerAfterTrim(c *cluster, begun func()) {
 	begun()
 	c.say("  of %s", s)
 	c.causes += 2 // copies may leave the low disk, and return
+	c.insist(words("rebalance pause"))
+	defer c.insist(words("rebalance resume"))
+	value := strings.Repeat("x", 30<<10)
 	write := func() {
 		s.leaveFree(300 * spaceUnit)
-		l.add(c, 100<<10/l.valueBytes)
-		c.sleep(2 * time.Second)
+		l.add(c, 2)
+		c.write(aimedPrefix+"0", value)
+		c.hotBytes += int64(len(value))
+		c.sleep(500 * time.Millisecond)
 	}
-	write() // the segments that were flushed long ago go first
-	oldest, struck := "", false
-	walk(s.files, "", func(path string, _ int64) {
-		if oldest == "" && strings.HasSuffix(path, ".log") && !strings.Contains(path, "/data/") {
-			oldest = path
-		}
-	})
-	mend := raise(&s.disk.slowBy, int64(10*time.Millisecond)) // no flush ends between two looks
+	for range 8 { // the segments that were flushed long ago go first
+		write()
+	}
+	segments, struck := 0, false
+	mend := raise(&s.disk.slowBy, int64(20*time.Millisecond)) // no flush ends between two looks
 	wait := c.beside(func() {
 		for !struck {
 			write()
 		}
 	})
-	c.aim("a trimmed log", 10*time.Millisecond, func() bool {
-		_, err := s.files.Stat(oldest)
-		return err != nil
+	c.aim("a trimmed log", 20*time.Millisecond, func() bool {
+		before := segments
+		segments = 0
+		walk(s.files, "", func(path string, _ int64) {
+			if strings.HasSuffix(path, ".log") && !strings.Contains(path, "/data/") {
+				segments++
+			}
+		})
+		return segments < before
 	})
 	struck = true
 	s.cutPower()()

@@ -146,8 +146,8 @@ func (r *rivals) useRevokedToken() {
 	for _, s := range r.of(identity.Gateway) {
 		gateway := need(rest.NewWith([]string{"http://" + s.address(httpPort)}, options))
 		r.running = append(r.running, r.beside(func() {
-			for ; !r.stopped; r.sleep(100 * time.Millisecond) {
-				if s.run != nil && (time.Since(s.since) < time.Second || r.chance(5)) {
+			for ; !r.stopped; r.sleep(20 * time.Millisecond) {
+				if s.run != nil && (time.Since(s.since) < 300*time.Millisecond || r.chance(1)) {
 					r.checkRefused(s, gateway)
 				}
 			}
@@ -167,7 +167,7 @@ func (r *rivals) checkRefused(s *server, gateway *rest.Client) {
 	}
 }
 
-// Without faults, each rival must get answers.
+// Without faults, each rival must get answers. Then the gateways restart.
 func TestRivals(t *testing.T) {
 	search(t, "sim-cluster TEST_FLAGS=-run=TestRivals", 1, func(w *world) {
 		w.secure()
@@ -186,6 +186,12 @@ func TestRivals(t *testing.T) {
 				return nil
 			})
 		}
+		gateways := c.of(identity.Gateway)
+		release := c.hold(gateways...)
+		c.causes += len(gateways)
+		c.restartTogether(gateways)
+		release()
+		c.heal()
 		r.stop()
 		r.audit(p)
 	})
