@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
+	"github.com/kringdb/kring/ring/concern"
 )
 
 // stateFaults aim at the state that a move or a flush must carry along. The cluster must be whole.
@@ -204,10 +206,11 @@ func (l *ledger) cutPowerAfterTrim(c *cluster, begun func()) {
 		c.hotBytes += int64(len(value))
 		c.sleep(500 * time.Millisecond)
 	}
-	for range 8 { // the segments that were flushed long ago go first
+	c.aim("a low disk", 0, func() bool { write(); return c.warns(concern.DiskLow) })
+	for range 5 { // with the next flush, the segments that were flushed long ago go first
 		write()
 	}
-	segments, struck := 0, false
+	segments, logDir, struck := 0, "", false
 	mend := raise(&s.disk.slowBy, int64(20*time.Millisecond)) // no flush ends between two looks
 	wait := c.beside(func() {
 		for !struck {
@@ -219,12 +222,14 @@ func (l *ledger) cutPowerAfterTrim(c *cluster, begun func()) {
 		segments = 0
 		walk(s.files, "", func(path string, _ int64) {
 			if strings.HasSuffix(path, ".log") && !strings.Contains(path, "/data/") {
-				segments++
+				segments, logDir = segments+1, filepath.Dir(path)
 			}
 		})
 		return segments < before
 	})
 	struck = true
+	dir := need(s.files.OpenDir(logDir))
+	must(errors.Join(dir.Sync(), dir.Close())) // a file system may save a removal at any time
 	s.cutPower()()
 	mend()
 	s.disk.taken.Store(0)

@@ -66,7 +66,7 @@ const rounds = 2
 
 // explore is the scenario of a seed: storms under load, changes in calm weather, and then recoveries that lose data.
 func (w *world) explore() {
-	if w.chance(20) {
+	if w.chance(10) {
 		w.secure()
 	}
 	c := w.newCluster("", w.randomShape())

@@ -37,7 +37,7 @@ func (c *cluster) startRivals() *rivals {
 		r.overREST = append(r.overREST, need(rest.New([]string{address})))
 	}
 	r.fillCollections()
-	if c.security != nil {
+	if c.security != nil || c.chance(40) { // some clusters stay without any token
 		r.useRevokedToken()
 	}
 	r.inTurn(r.repeatAtOnce, r.rename, r.unread.write)
