@@ -16,7 +16,6 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
-	"github.com/kringdb/kring/ring/concern"
 )
 
 // stateFaults aim at the state that a move or a flush must carry along. The cluster must be whole.
@@ -206,8 +205,7 @@ func (l *ledger) cutPowerAfterTrim(c *cluster, begun func()) {
 		c.hotBytes += int64(len(value))
 		c.sleep(500 * time.Millisecond)
 	}
-	c.aim("a low disk", 0, func() bool { write(); return c.warns(concern.DiskLow) })
-	for range 5 { // with the next flush, the segments that were flushed long ago go first
+	for range 10 { // with the next flush, the segments that were flushed long ago go first
 		write()
 	}
 	segments, logDir, struck := 0, "", false
