@@ -132,6 +132,7 @@ func (m *Plan) choose(in *Input) {
 			}
 		}
 		m.state.UnderWay += len(v.coming)
+		m.recordPauses(in, p, v)
 		if v.sheds != shedNothing && !m.doubtful && len(m.changes) < maxChanges && v.mayShed(in, p) {
 			next, why := v.shed(p)
 			m.changes = append(m.changes, changeTo(&next, why))
@@ -182,9 +183,8 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, counted []*slots) {
 	next, reason := *p, ""
 	var begun []*kringv1.PlannedMove
 	for i, r := range v.adds {
-		held := at >= rankDrain && in.holds(v.from(i), r, at == rankLevel)
 		switch {
-		case held:
+		case v.paused[i]:
 			m.state.Held++
 			continue
 		case i >= v.begin && v.urgent:
@@ -229,9 +229,16 @@ func why(at rank, reason ring.Reason, r ring.Replica) string {
 	return reason.String() + ": " + string(r.Node) + " joins"
 }
 
-// holds reports whether a pause prevents the move. Re-replications are exempt; the caller checks that.
-func (in *Input) holds(from, to ring.Replica, forBalance bool) bool {
-	return in.Rebalance.GetPaused() || forBalance && in.Rebalance.GetBalancePaused() || in.Held[from.Node] || in.Held[to.Node]
+// recordPauses records which joiners of p a pause keeps from starting. begin obeys the record, and List reports it.
+// The joiners of a partition share the rank of the first one, and re-replications are exempt.
+func (m *Plan) recordPauses(in *Input, p *ring.Partition, v *verdict) {
+	v.paused = v.paused[:0]
+	for i, to := range v.adds {
+		at := m.rankOf(p, v, 0)
+		byCluster := in.Rebalance.GetPaused() || at == rankLevel && in.Rebalance.GetBalancePaused()
+		byOperation := in.Held[v.from(i).Node] || in.Held[to.Node]
+		v.paused = append(v.paused, at >= rankDrain && (byCluster || byOperation))
+	}
 }
 
 // causeOfComing returns why v.coming[i] joins p, and the copy that leaves afterwards; zero: none.

@@ -48,7 +48,7 @@ type Move struct {
 	Reason    ring.Reason
 	Bytes     uint64 // estimated; 0: unknown
 	UnderWay  bool   // To is joining
-	held      bool   // does not start while something is paused
+	paused    bool   // see verdict.paused
 	urgent    bool   // the partition accepts no writes until another copy is in sync
 }
 

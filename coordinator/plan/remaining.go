@@ -169,7 +169,7 @@ func (l *Remaining) reweighs(op *kringv1.Operation) int {
 
 // Done reports whether op is certainly complete.
 func (l *Remaining) Done(op *kringv1.Operation) bool {
-	if l.Of(op).Copies > 0 || l.unplanned(op) != "" || l.hasSideMoves(op) {
+	if l.Of(op).Copies > 0 || l.unplanned(op).blocks() || l.hasSideMoves(op) {
 		return false
 	}
 	switch {
@@ -196,7 +196,7 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 		return p
 	}
 	s, total := l.figures(op)
-	hindered := l.unplanned(op) != ""
+	hindered := l.unplanned(op).blocks()
 	if !hindered || s.moving > 0 {
 		s.PerSecond = l.rateOf(op, s)
 	}
@@ -216,7 +216,10 @@ func (l *Remaining) Progress(op *kringv1.Operation) *kringv1.OperationProgress {
 // mustWait reports whether op waits for something else than its own moves, now or after them. It then has no remaining time.
 // That includes its plan: before it, only the pace of earlier moves is known.
 func (l *Remaining) mustWait(op *kringv1.Operation) bool {
-	return l.predates(op) || l.unplanned(op) != "" || l.pausedBy(op) != "" || l.Of(op).Copies > 0 && l.obstacle(op) != ""
+	if l.predates(op) || l.unplanned(op).blocks() || l.pausedBy(op).blocks() {
+		return true
+	}
+	return l.Of(op).Copies > 0 && l.obstacle(op).blocks()
 }
 
 // predates reports whether there is no plan yet, or only one from before op started. The id of an operation and the
@@ -260,24 +263,24 @@ func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
 	switch {
 	case op.GetState() == state.OpPaused:
 		return ""
-	case s.moving > 0 && l.absentSuccessor(op) == "" && l.rereplicationBefore(op) == "":
+	case s.moving > 0 && !l.absentSuccessor(op).blocks() && !l.rereplicationBefore(op).blocks():
 		return ""
 	case l.Control.Rebalance.GetPaused() && s.Copies > 0:
 		return "waits: moves are paused (kring rebalance resume)"
 	}
 	why := l.unplanned(op)
-	if why != "" && !l.stalls(op) && l.joinsWithOthers(op) {
+	if why.blocks() && !l.stalls(op) && l.joinsWithOthers(op) {
 		return "" // the change as a whole makes progress
 	}
-	if why == "" && s.Copies > 0 {
+	if !why.blocks() && s.Copies > 0 {
 		why = cmp.Or(l.pausedBy(op), l.obstacle(op))
-	} else if why == "" && l.hasSideMoves(op) {
+	} else if !why.blocks() && l.hasSideMoves(op) {
 		why = l.hindrance()
 	}
-	if why == "" {
+	if !why.blocks() {
 		return ""
 	}
-	return "waits: " + why
+	return "waits: " + why.String()
 }
 
 // Balance returns the copies and primaries of every node, now and after the current plan.

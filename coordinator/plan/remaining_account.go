@@ -40,7 +40,10 @@ func (l *Remaining) figures(op *kringv1.Operation) (left, total Share) {
 
 // stalls reports whether the plan lacks moves of op for another reason than that other moves come first.
 func (l *Remaining) stalls(op *kringv1.Operation) bool {
-	return l.unplanned(op) != "" && (len(l.Moves) == 0 || l.awayMember() != "" || l.cannotReceive(ring.NodeID(op.GetNodeId())) != "")
+	if !l.unplanned(op).blocks() {
+		return false
+	}
+	return len(l.Moves) == 0 || l.awayMember().blocks() || l.cannotReceive(ring.NodeID(op.GetNodeId())).blocks()
 }
 
 // hasSideMoves reports whether op must wait for moves between other nodes that it has caused. Paused moves do not delay its end.
@@ -53,7 +56,7 @@ func (l *Remaining) hasSideMoves(op *kringv1.Operation) bool {
 	pays := l.paidBy(op)
 	replans := !l.settled || l.busy && len(l.Moves) == 0 // the next plan follows the handovers
 	return grouped && replans || len(l.later) > 0 && pays(laterMove) || slices.ContainsFunc(l.Moves, func(m Move) bool {
-		return !m.held && (m.Reason == ring.ReasonBalance || m.Reason == ring.ReasonSpread) && pays(&m)
+		return !m.paused && (m.Reason == ring.ReasonBalance || m.Reason == ring.ReasonSpread) && pays(&m)
 	})
 }
 

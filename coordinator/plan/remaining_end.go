@@ -16,16 +16,16 @@ func (w *Outcome) Obstacle(op *kringv1.Operation) string {
 	s, why := l.Of(op), l.unplanned(op)
 	switch {
 	case s.Copies > 0:
-		return noPlaceFor(s, cmp.Or(why, l.obstacle(op), "the plan does not come to an end"))
-	case why != "":
-		return why
+		return noPlaceFor(s, cmp.Or(why.String(), l.obstacle(op).String(), "the plan does not come to an end"))
+	case why.blocks():
+		return why.String()
 	}
 	// The final map omits the copies of a failed node even if they found no place. A running operation waits for them.
 	leaving := leavingOf(op)
 	for i := range l.Table.Partitions {
 		if p := &l.Table.Partitions[i]; leaving.in(&w.Start.Table.Partitions[i]) && l.missing(p) > 0 {
 			l.add(&s, p.ID, l.missing(p), l.missing(p), false)
-			if why == "" {
+			if !why.blocks() {
 				why = l.noPlace(p)
 			}
 		}
@@ -33,7 +33,7 @@ func (w *Outcome) Obstacle(op *kringv1.Operation) string {
 	if s.Copies == 0 {
 		return ""
 	}
-	return noPlaceFor(s, why)
+	return noPlaceFor(s, why.String())
 }
 
 func noPlaceFor(s Share, why string) string {

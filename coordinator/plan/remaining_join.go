@@ -19,7 +19,8 @@ func (l *Remaining) ofJoin(op *kringv1.Operation, planned, all Share) (left, tot
 		held := l.heldBy(node)
 		all = Share{Copies: held.Copies + planned.Copies, Bytes: held.Bytes + planned.Bytes}
 	}
-	if off := l.target(node).Off - len(l.later); off > 0 && l.unplanned(op) != "" && l.cannotReceive(node) == "" {
+	off := l.target(node).Off - len(l.later)
+	if off > 0 && l.unplanned(op).blocks() && !l.cannotReceive(node).blocks() {
 		// A partition takes part in one move at a time, so the plan may leave the node short. The next plan has these copies.
 		short := Share{Copies: uint32(off), Bytes: uint64(off) * l.meanBytes()}
 		planned.Copies, planned.Bytes = planned.Copies+short.Copies, planned.Bytes+short.Bytes
@@ -32,7 +33,7 @@ func (l *Remaining) ofJoin(op *kringv1.Operation, planned, all Share) (left, tot
 		return planned, all
 	}
 	known := l.Pace.join(op.GetId())
-	if known.Copies == 0 && (hindered && (all.Copies == 0 || l.awayMember() != "") || l.predates(op)) {
+	if known.Copies == 0 && (hindered && (all.Copies == 0 || l.awayMember().blocks()) || l.predates(op)) {
 		known = l.fairShare(node)
 	}
 	total = all.atLeast(known)

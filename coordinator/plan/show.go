@@ -58,7 +58,7 @@ func (m *Plan) moveOf(in *Input, p *ring.Partition, v *verdict, i int) *Move {
 	mv := &Move{Partition: p.ID, To: v.adds[i], Bytes: sizeOf(in.Bytes, p.ID), Reason: m.reasonOf(p, v, i), urgent: v.urgent}
 	if mv.Reason != ring.ReasonRepair {
 		mv.From = v.from(i)
-		mv.held = in.holds(mv.From, mv.To, mv.Reason == ring.ReasonBalance)
+		mv.paused = v.paused[i]
 	}
 	return mv
 }

@@ -33,7 +33,7 @@ func TestAWholePlan(t *testing.T) {
 		require.Contains(t, table.Partitions[mv.Partition].InSync, mv.From)
 		require.Equal(t, ring.ReasonBalance, mv.Reason)
 		require.EqualValues(t, 7, mv.Bytes)
-		require.False(t, mv.UnderWay || mv.held || mv.urgent)
+		require.False(t, mv.UnderWay || mv.paused || mv.urgent)
 	}
 	require.Equal(t, "n6: 0 copies, leads 0, share 512.0", w.Before[5].String())
 	require.Equal(t, 486, w.After[5].Copies)
@@ -84,7 +84,7 @@ func TestTheListOfMoves(t *testing.T) {
 	in.Rebalance.Paused = true
 	m.look(in)
 	require.Equal(t, Counts{UnderWay: 3, Held: len(all) - 3}, m.state)
-	require.True(t, m.List(in)[3].held)
+	require.True(t, m.List(in)[3].paused)
 	in.Rebalance.Paused, in.Held = false, map[ring.NodeID]bool{"n6": true}
 	m.look(in)
 	require.Equal(t, len(all)-3, m.state.Held)

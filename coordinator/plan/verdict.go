@@ -15,6 +15,7 @@ type verdict struct {
 	urgent          bool           // see assess
 	coming          []ring.Replica // live joiners: each is a move
 	adds            []ring.Replica // still to join
+	paused          []bool         // for each of adds: a pause keeps it from joining. choose records that at every look
 	begin           int            // how many of adds may join at once
 	leaves          []ring.Replica // in-sync replicas and sidelined copies that leave after the others have joined
 	keeps           []ring.Replica // see keepsOf
