@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	surveyEvery    = 30 * time.Second // while copies have to move
-	surveyRecent   = 5 * time.Second  // operations that start within this time share a survey
-	surveyPatience = 2 * time.Second  // how long the start of an operation waits for the nodes
-	surveySilence  = time.Second      // it does not wait for a node that has been silent for this long
+	surveyEvery   = 30 * time.Second // while copies have to move
+	surveyRecent  = 5 * time.Second  // operations that start within this time share a survey
+	surveyTimeout = 2 * time.Second  // how long the start of an operation waits for the nodes
+	surveySilence = time.Second      // it does not wait for a node that has been silent for this long
 )
 
 // copySizes holds the size and the load of each partition. It is the only source of both. The leader requests a survey in its answers
@@ -167,7 +167,7 @@ func (s *copySizes) younger(age time.Duration, now time.Time) bool {
 	return s.thorough != 0 && now.Sub(s.begun) < age
 }
 
-// refresh starts a survey and waits for the nodes, at most for surveyPatience. Late nodes keep their earlier sizes.
+// refresh starts a survey and waits for the nodes, at most for surveyTimeout. Late nodes keep their earlier sizes.
 //
 // If another operation is open, a recent survey is enough. While the second of two drains waited, the first would move copies
 // to its node.
@@ -176,7 +176,7 @@ func (s *copySizes) refresh(ctx context.Context, othersOpen bool) {
 	if othersOpen && s.younger(surveyRecent, now) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyPatience)
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	survey := s.begin(0, now)
 	for changed := s.awaited(survey, now); changed != nil; changed = s.awaited(survey, now) {

@@ -41,9 +41,9 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		s.refresh(t.Context(), true)
 		require.Zero(t, time.Since(begun), "operations in a row share a survey")
 		s.refresh(t.Context(), false)
-		require.Equal(t, surveyPatience, time.Since(begun), "n1 does not answer")
+		require.Equal(t, surveyTimeout, time.Since(begun), "n1 does not answer")
 		s.refresh(t.Context(), false)
-		require.Equal(t, surveyPatience, time.Since(begun), "a silent node is not awaited")
+		require.Equal(t, surveyTimeout, time.Since(begun), "a silent node is not awaited")
 		require.Equal(t, []uint64{100, 300, 200}, sizes())
 
 		time.Sleep(surveyRecent) //nolint:forbidigo // the clock is simulated

@@ -37,7 +37,7 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 	}
 	reporters := h.reporters(t, now)
 	usual := h.usualSkew(t)
-	patience, ended := h.patience(t, now), h.ended(t, now)
+	grace, ended := h.grace(t, now), h.ended(t, now)
 	h.compare(t, now)
 	v := make(plan.View, len(t.Members))
 	for i := range t.Members {
@@ -53,11 +53,11 @@ func (h *heartbeats) view(t *ring.Table, gossipAlive func(ring.NodeID) bool, now
 		c := plan.Condition{Silence: h.silence(m, now), Leaving: b.leaving, Reporters: len(reporters[m.Node])}
 		silence := c.Silence
 		if silence > h.silentAfter/2 && !ended[m.Node] && m.State != ring.MemberDown {
-			silence = h.excused(m, silence, patience, now)
+			silence = h.excused(m, silence, grace, now)
 		}
 		c.Health, c.Why = h.judge(t, m, &b, silence, gossipAlive(m.Node), reporters[m.Node], now)
 		c.Unheard = c.Health == plan.Suspect && silence <= h.silentAfter/2
-		c.MayRun = !ended[m.Node] && (patience > 0 || gossipAlive(m.Node))
+		c.MayRun = !ended[m.Node] && (grace > 0 || gossipAlive(m.Node))
 		c.Skewed = h.skewed(&b, usual)
 		c.Damaged = b.isDamaged()
 		b.disk.Judge(&c, m)
@@ -229,7 +229,8 @@ func (h *heartbeats) withoutUndoing(t *ring.Table, changes []*kringv1.ChangePart
 		next := ringpb.ToPartition(change.GetDesired())
 		p := t.Partition(next.ID)
 		needed := func(r ring.Replica) bool {
-			return !t.Holds(r) || p.IsInSync(r) && !next.IsInSync(r) && !h.reached[r.Node]
+			leavesInSync := p.IsInSync(r) && !next.IsInSync(r)
+			return !t.Holds(r) || leavesInSync && !h.reached[r.Node]
 		}
 		return next.Primary == p.Primary && !slices.ContainsFunc(p.InSync, needed) && !slices.ContainsFunc(p.Joining, needed)
 	})
@@ -244,7 +245,10 @@ const setBackEvery = time.Minute // between two logged errors
 func (l *leader) failOver(now time.Time) error {
 	t := l.mapFeed.table()
 	v := l.beats.view(t, l.gossipsNow(), now)
-	if !t.Formed() || v == nil || t.Version == l.allWell && !v.AnyFailed() {
+	if !t.Formed() || v == nil {
+		return nil
+	}
+	if stillWell := t.Version == l.allWell && !v.AnyFailed(); stillWell {
 		return nil
 	}
 	changes := l.beats.withoutUndoing(t, plan.Failover(t, v, l.preferredOf(t)))

@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// spreadPatience is how long a change of the settings waits for the nodes. It covers the time until a silent node is declared down.
-	spreadPatience = 4 * time.Second
-	spreadEvery    = 20 * time.Millisecond
+	// spreadTimeout is how long a change of the settings waits for the nodes. It covers the time until a silent node is declared down.
+	spreadTimeout = 4 * time.Second
+	spreadEvery   = 20 * time.Millisecond
 )
 
 // awaitNodes returns nil when every node that is not down obeys the present settings. The others get them before they serve again.
 func (h *heartbeats) awaitNodes(ctx context.Context, table func() *ring.Table) error {
-	ctx, cancel := context.WithTimeout(ctx, spreadPatience)
+	ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
 	defer cancel()
 	for version := table().Version; ; {
 		var lagging []string

@@ -17,9 +17,9 @@ const (
 	stallWindow = 5 * time.Second
 	// Timers that are later than starvedAbove on average show a lack of CPU time. A process with work to do is then delayed many
 	// times longer than a timer.
-	starvedAbove   = 10 * time.Millisecond
-	patienceFactor = 15
-	maxPatience    = 2 * time.Second
+	starvedAbove = 10 * time.Millisecond
+	graceFactor  = 15
+	maxGrace     = 2 * time.Second
 	// leastStall is the shortest delay of a timer that counts as a pause of the process.
 	leastStall = 50 * time.Millisecond
 
@@ -34,8 +34,8 @@ const (
 	reportedWindow = 12 * time.Second
 )
 
-// patience returns the silence that this leader excuses now, because it or most nodes lack CPU time. h.mu must be held.
-func (h *heartbeats) patience(t *ring.Table, now time.Time) time.Duration {
+// grace returns the silence that this leader excuses now, because it or most nodes lack CPU time. h.mu must be held.
+func (h *heartbeats) grace(t *ring.Table, now time.Time) time.Duration {
 	var ofNodes []time.Duration
 	for i := range t.Members {
 		if m := &t.Members[i]; h.heardWithin(m, stallWindow, now) {
@@ -50,17 +50,17 @@ func (h *heartbeats) patience(t *ring.Table, now time.Time) time.Duration {
 	if late < starvedAbove {
 		return 0
 	}
-	return min(patienceFactor*late, maxPatience)
+	return min(graceFactor*late, maxGrace)
 }
 
 // excused returns the silence of m that a lack of CPU time cannot explain. h.mu must be held.
-func (h *heartbeats) excused(m *ring.Member, silence, patience time.Duration, now time.Time) time.Duration {
+func (h *heartbeats) excused(m *ring.Member, silence, grace time.Duration, now time.Time) time.Duration {
 	from := h.since
 	if b, ok := h.nodes[m.Node]; ok && b.boot == m.Boot && b.at.After(from) {
 		from = b.at
 	}
 	paused, _ := h.stalls.Total(leastStall, now.Sub(from), now)
-	return max(min(silence, now.Sub(from)-paused)-patience, 0)
+	return max(min(silence, now.Sub(from)-paused)-grace, 0)
 }
 
 // ended returns the nodes whose address refuses connections, according to a node that was heard recently. Their process has ended,

@@ -32,7 +32,7 @@ func TestStarvedLeaderIsPatient(t *testing.T) {
 		"the leader is starved":       {100, 2000, silentPeers("n1"), false},
 		"the other nodes are starved": {0, 2000, stalling, false},
 		"the process has ended":       {100, 1000, refused, true},
-		"patience has a limit":        {100, 12000, nil, true},
+		"grace has a limit":           {100, 12000, nil, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, end := listener(), 2000+test.silence

@@ -36,7 +36,7 @@ func TestRolesHaveNamesInJSON(t *testing.T) {
 	var out bytes.Buffer
 	v := viewWith(boot(1, "a:1", 0), boot(2, "b:1", 100))
 	v.logger = slog.New(slog.NewJSONHandler(&out, nil))
-	v.judge(1, noon, v.rivals(), map[uint64]pulse{1: running, 2: running})
+	v.judge(1, noon, v.rivals(), map[uint64]liveness{1: running, 2: running})
 	v.logStranger(&Member{Role: RoleGateway, cluster: 7})
 	require.Contains(t, out.String(), `"role":"node"`)
 	require.Contains(t, out.String(), `"role":"gateway"`)

@@ -178,23 +178,23 @@ func (v *view) present(m *Member) bool {
 	return m.Alive && !m.Leaving && !foreign(v.cluster, m.cluster)
 }
 
-// pulse is what this process knows about a boot after asking it.
-type pulse uint8
+// liveness is what this process knows about a boot after asking it.
+type liveness uint8
 
 const (
-	ended   pulse = iota // nothing answers
-	unsure               // its machine accepts connections to it, but it is too slow to answer
-	running              // it answered
+	ended   liveness = iota // nothing answers
+	unsure                  // its machine accepts connections to it, but it is too slow to answer
+	running                 // it answered
 )
 
 // answering asks boots whether they run. The result has the boot IDs as keys.
-func (g *Gossip) answering(rivals [][]Member) map[uint64]pulse {
+func (g *Gossip) answering(rivals [][]Member) map[uint64]liveness {
 	boots := slices.Concat(rivals...)
 	listeners := make(map[string]int, len(boots))
 	for i := range boots {
 		listeners[boots[i].GRPCAddress]++
 	}
-	pulses := make(map[uint64]pulse, len(boots))
+	probed := make(map[uint64]liveness, len(boots))
 	var mu sync.Mutex
 	var asking errgroup.Group
 	asking.SetLimit(maxPings)
@@ -203,12 +203,12 @@ func (g *Gossip) answering(rivals [][]Member) map[uint64]pulse {
 			found := g.feel(&m, listeners[m.GRPCAddress] == 1)
 			mu.Lock()
 			defer mu.Unlock()
-			pulses[m.BootID] = found
+			probed[m.BootID] = found
 			return nil
 		})
 	}
 	_ = asking.Wait() // none returns an error
-	return pulses
+	return probed
 }
 
 // feel asks one boot of a member whether it runs. Another process at the same address does not answer for it. alone says
@@ -216,7 +216,7 @@ func (g *Gossip) answering(rivals [][]Member) map[uint64]pulse {
 //
 // If the process has ended, its machine refuses connections to that address at once. So an ordinary restart with a new
 // address is not delayed by unanswered pings.
-func (g *Gossip) feel(m *Member, alone bool) pulse {
+func (g *Gossip) feel(m *Member, alone bool) liveness {
 	if m.BootID == g.BootID() {
 		return running
 	}
@@ -251,25 +251,25 @@ func (g *Gossip) ping(m *Member) bool {
 }
 
 // judge records which boots have ended, and which clashes there are. self is the boot ID of this process.
-func (v *view) judge(self uint64, now time.Time, rivals [][]Member, pulses map[uint64]pulse) {
+func (v *view) judge(self uint64, now time.Time, rivals [][]Member, probed map[uint64]liveness) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	changed, displaced := false, v.displaced
 	for _, boots := range rivals {
 		for i := range boots {
 			m := &boots[i]
-			m.silent = pulses[m.BootID] == ended
+			m.silent = probed[m.BootID] == ended
 			named := memberName(m.Role, m.ID, m.BootID)
 			if known, ok := v.boots[named]; ok && known.silent != m.silent {
 				known.silent, changed = m.silent, true
 				v.boots[named] = known
 			}
 		}
-		if v.noteClash(now, boots, pulses) {
+		if v.noteClash(now, boots, probed) {
 			changed = true
 		}
 		if own := slices.IndexFunc(boots, func(m Member) bool { return m.BootID == self }); own >= 0 {
-			v.meet(&boots[own], boots, pulses)
+			v.meet(&boots[own], boots, probed)
 		}
 	}
 	if changed || v.displaced != displaced {
@@ -279,9 +279,9 @@ func (v *view) judge(self uint64, now time.Time, rivals [][]Member, pulses map[u
 
 // noteClash records a clash if several of these boots of one member ran at the same time. It reports whether
 // the clash is new. Called with mu held.
-func (v *view) noteClash(now time.Time, boots []Member, pulses map[uint64]pulse) bool {
+func (v *view) noteClash(now time.Time, boots []Member, probed map[uint64]liveness) bool {
 	member := pick(boots)
-	if pulses[member.BootID] != running {
+	if probed[member.BootID] != running {
 		return false
 	}
 	clash := Clash{Role: member.Role, ID: member.ID, Address: member.Address, Seen: now}
@@ -289,7 +289,7 @@ func (v *view) noteClash(now time.Time, boots []Member, pulses map[uint64]pulse)
 		m := &boots[i]
 		// A later boot may have ended since. An earlier one that does not answer was replaced by an ordinary restart.
 		later := member.before(m) && !m.held.Before(member.held)
-		if m.Address == member.Address || pulses[m.BootID] != running && !later {
+		if m.Address == member.Address || probed[m.BootID] != running && !later {
 			continue
 		}
 		clash.Others = append(clash.Others, m.Address)
@@ -309,10 +309,10 @@ func (v *view) noteClash(now time.Time, boots []Member, pulses map[uint64]pulse)
 // meet logs every other process that runs as the same member as this one, and decides which of them is the copy: a
 // process of a cluster that finds another one of that cluster right after its own start. If both have just started, the
 // earlier one stays. Called with mu held.
-func (v *view) meet(own *Member, boots []Member, pulses map[uint64]pulse) {
+func (v *view) meet(own *Member, boots []Member, probed map[uint64]liveness) {
 	for i := range boots {
 		m := &boots[i]
-		if pulses[m.BootID] != running || m.Address == own.Address {
+		if probed[m.BootID] != running || m.Address == own.Address {
 			continue
 		}
 		if !v.met[m.BootID] && len(v.met) < maxClashes {
@@ -364,8 +364,8 @@ func (g *Gossip) Elsewhere(role Role, id, grpcAddress string) (m Member, ok bool
 	if len(others) == 0 {
 		return Member{}, false
 	}
-	pulses := g.answering([][]Member{others})
-	if i := slices.IndexFunc(others, func(m Member) bool { return pulses[m.BootID] == running }); i >= 0 {
+	probed := g.answering([][]Member{others})
+	if i := slices.IndexFunc(others, func(m Member) bool { return probed[m.BootID] == running }); i >= 0 {
 		return others[i], true
 	}
 	return Member{}, false

@@ -77,7 +77,7 @@ func TestClashes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			v := viewWith(first, later)
-			answered := map[uint64]pulse{}
+			answered := map[uint64]liveness{}
 			for _, id := range test.answered {
 				answered[id] = running
 			}
@@ -98,7 +98,7 @@ func TestClashes(t *testing.T) {
 func TestTheCopyYields(t *testing.T) {
 	const cluster = 7
 	in := func(m *Member) { m.cluster = cluster }
-	both := map[uint64]pulse{1: running, 2: running}
+	both := map[uint64]liveness{1: running, 2: running}
 	for name, test := range map[string]struct {
 		self, other Member // as self sees them
 		yields      bool

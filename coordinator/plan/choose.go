@@ -25,38 +25,38 @@ const (
 	ranks             = rankLevel + 1
 )
 
-// A small copy takes only a part of a place among the moves: one of placeParts for each partBytes. So one decision starts many
+// A small copy takes only a part of a slot among the moves: one of slotParts for each partBytes. So one decision starts many
 // small copies, whose decisions would otherwise cost more than their data. Nodes still send and receive only TransfersPerNode
 // snapshots at once.
 const (
-	placeParts = 8
-	partBytes  = 1 << 20
+	slotParts = 8
+	partBytes = 1 << 20
 )
 
-// parts returns how many parts of a place a copy of p takes. If an operator has lowered the number of moves,
-// each copy takes a whole place.
+// parts returns how many parts of a slot a copy of p takes. If an operator has lowered the number of moves,
+// each copy takes a whole slot.
 func (in *Input) parts(p ring.PartitionID) uint32 {
 	r := in.Rebalance
 	if r.GetTransfersPerNode() < state.DefaultTransfersPerNode || r.GetTransfers() < state.DefaultTransfers {
-		return placeParts
+		return slotParts
 	}
 	bytes, ok := in.Measured[p]
 	if !ok {
-		return placeParts
+		return slotParts
 	}
-	return uint32(min(bytes/partBytes+1, placeParts))
+	return uint32(min(bytes/partBytes+1, slotParts))
 }
 
-// While clients send requests, a node has only busyPlaces moves in progress: one sends its data while the other one is decided. More
+// While clients send requests, a node has only busySlots moves in progress: one sends its data while the other one is decided. More
 // would share the same budget, so each would end later, and a move gives relief only at its end. Re-replications may take twice as many
-// places.
-const busyPlaces = 2
+// slots.
+const busySlots = 2
 
 // The smallest copies spend their time waiting for decisions, and hardly use the budget. Under a light load, they get
-// lightPlaces.
-const lightPlaces = 6
+// lightSlots.
+const lightSlots = 6
 
-// slots counts moves in parts of a place: those that each node receives, those that it sends as a primary, and the total.
+// slots counts moves in parts of a slot: those that each node receives, those that it sends as a primary, and the total.
 type slots struct {
 	input        *Input
 	hasClients   bool
@@ -67,7 +67,7 @@ type slots struct {
 
 func newSlots(in *Input, hasClients bool) *slots {
 	return &slots{
-		input: in, hasClients: hasClients, perNode: in.Rebalance.GetTransfersPerNode() * placeParts, all: in.Rebalance.GetTransfers() * placeParts,
+		input: in, hasClients: hasClients, perNode: in.Rebalance.GetTransfersPerNode() * slotParts, all: in.Rebalance.GetTransfers() * slotParts,
 		in: map[ring.NodeID]uint32{}, out: map[ring.NodeID]uint32{},
 	}
 }
@@ -83,18 +83,18 @@ func (s *slots) take(p *ring.Partition, to ring.NodeID) {
 	s.out[p.Primary.Node] += parts
 }
 
-// ofNode returns how many parts of a place each node has for moves of a rank.
+// ofNode returns how many parts of a slot each node has for moves of a rank.
 // small says that the load is light, and that each copy takes one part.
 func (s *slots) ofNode(at rank, small bool) uint32 {
 	switch {
 	case !s.hasClients:
 		return s.perNode
 	case small:
-		return min(s.perNode, lightPlaces*placeParts)
+		return min(s.perNode, lightSlots*slotParts)
 	case at < rankDrain:
-		return min(s.perNode, 2*busyPlaces*placeParts)
+		return min(s.perNode, 2*busySlots*slotParts)
 	}
-	return min(s.perNode, busyPlaces*placeParts)
+	return min(s.perNode, busySlots*slotParts)
 }
 
 func (s *slots) free(p *ring.Partition, to ring.NodeID, at rank) bool {
@@ -117,7 +117,7 @@ func (m *Plan) choose(in *Input) {
 		}
 		p := &t.Partitions[i]
 		for _, r := range v.sidelinedCopies {
-			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a place only at its own node
+			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a slot only at its own node
 				used.in[r.Node] += in.parts(p.ID)
 				rereplicating.in[r.Node] += in.parts(p.ID)
 			}
@@ -165,7 +165,7 @@ func (m *Plan) choose(in *Input) {
 }
 
 // sortBySenders sorts partitions so that their primaries take turns. Moves in progress count as turns. Otherwise the first sender in
-// the queue would get each place that becomes free, and send alone.
+// the queue would get each slot that becomes free, and send alone.
 func (s *slots) sortBySenders(queue []ring.PartitionID) {
 	turns, taken := make(map[ring.PartitionID]uint32, len(queue)), maps.Clone(s.out)
 	for _, id := range queue {
@@ -176,7 +176,7 @@ func (s *slots) sortBySenders(queue []ring.PartitionID) {
 	slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(turns[a], turns[b]) })
 }
 
-// begin starts the joiners of one partition that are due, within the limits, and counts the others. A joiner takes a place in each
+// begin starts the joiners of one partition that are due, within the limits, and counts the others. A joiner takes a slot in each
 // of counted, and needs a free one in the first.
 func (m *Plan) begin(in *Input, p *ring.Partition, at rank, counted []*slots) {
 	v := &m.seen[p.ID]
@@ -202,8 +202,8 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, counted []*slots) {
 			m.state.Waiting++
 			continue
 		}
-		for _, places := range counted {
-			places.take(p, r.Node)
+		for _, limits := range counted {
+			limits.take(p, r.Node)
 		}
 		m.state.Begun++
 		next, reason = joined, why(at, m.reasonOf(p, v, i), r)

@@ -13,7 +13,7 @@ const (
 	// A node with one core sends or receives about coreRate bytes a second, if the values have 1 KiB. Beside clients, moves get
 	// partBesideClients of that.
 	coreRate, partBesideClients = 100 << 20, 0.4
-	// roundTakes is the least time for which a move keeps its place, apart from the waits for its two decisions.
+	// roundTakes is the least time for which a move keeps its slot, apart from the waits for its two decisions.
 	roundTakes = 100 * time.Millisecond
 )
 
@@ -22,7 +22,7 @@ const (
 //
 //   - The rate of each primary, which starts slowly while there are clients.
 //   - The CPU time of each node that sends or receives.
-//   - The places for moves. A move keeps its place for two decisions.
+//   - The slots for moves. A move keeps its slot for two decisions.
 //   - The handovers of the primaries whose copies leave.
 //
 // Each plan moves one copy of a partition, and adds the time until the next one is due.
@@ -64,11 +64,11 @@ func (m *Moves) LeastDuration(in *Input, moves []Move, copyCost uint64) time.Dur
 		sent.add(primary.Node, own)
 		received.add(mv.To.Node, own)
 	}
-	places, rate := newSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
-	ofNode := uint64(places.ofNode(rankLevel, m.throttle.light && parts == copies))
-	rounds := max(max(sent.most, received.most)/ofNode, parts/uint64(places.all))
-	// A node sends only while one of its moves has a place.
-	senders := min(uint64(places.all), uint64(len(received.of))*ofNode) * copies / max(parts, 1)
+	limits, rate := newSlots(in, clients), in.Rebalance.GetNodeBytesPerSecond()
+	ofNode := uint64(limits.ofNode(rankLevel, m.throttle.light && parts == copies))
+	rounds := max(max(sent.most, received.most)/ofNode, parts/uint64(limits.all))
+	// A node sends only while one of its moves has a slot.
+	senders := min(uint64(limits.all), uint64(len(received.of))*ofNode) * copies / max(parts, 1)
 	return time.Duration(plans)*replanEvery + max(
 		sendingTime(max(bytes.most, all/max(senders, 1)), rate, share),
 		time.Duration(float64(work.most)/speed*float64(time.Second)),

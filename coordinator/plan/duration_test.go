@@ -51,7 +51,7 @@ func TestLeastDuration(t *testing.T) {
 }
 
 // One decision starts many small copies, from all primaries.
-func TestSmallCopiesSharePlaces(t *testing.T) {
+func TestSmallCopiesShareSlots(t *testing.T) {
 	table := joined(fiveNodes(t, 1024), "n6")
 	begun := func(bytes uint64, measured bool, limits *kringv1.Rebalance) (copies, senders int) {
 		in := inputOf(table, viewOf(table, Healthy), nil)

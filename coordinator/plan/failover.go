@@ -165,7 +165,8 @@ func (c *primaryCounts) choose(t *ring.Table, v View, p *ring.Partition, owner r
 		if r.Node == owner && float64(c.counts[r.Node]) < math.Floor(share) {
 			ratio = 0
 		}
-		if !ok || rank < bestRank || rank == bestRank && ratio < bestRatio {
+		better := rank < bestRank || rank == bestRank && ratio < bestRatio
+		if !ok || better {
 			chosen, bestRank, bestRatio, ok = r, rank, ratio, true
 		}
 	}

@@ -50,7 +50,7 @@ type limitKind uint8
 
 const (
 	limitUnknown limitKind = iota // no node reports a snapshot
-	limitPlaces                   // snapshots hardly run, so the moves wait for their turn
+	limitSlots                    // snapshots hardly run, so the moves wait for their turn
 	limitLink
 	limitRate
 	limitNode // its disk or its processor
@@ -80,7 +80,7 @@ func (m *Moves) findLimit(now time.Time) limit {
 	switch {
 	case longestOwn > limitingMicros || allOwn+longestLink == 0:
 	case longestLink <= limitingMicros:
-		found = limit{kind: limitPlaces}
+		found = limit{kind: limitSlots}
 	case allOwn < longestLink/2:
 		found = link
 	}
@@ -95,7 +95,7 @@ func (m *Moves) limitedBy() string {
 		return fmt.Sprintf("the disk space of %s, for which its moves hurry", hurrying)
 	}
 	switch m.limit.kind {
-	case limitPlaces:
+	case limitSlots:
 		return "the number of moves at once"
 	case limitLink:
 		return fmt.Sprintf("the link to %s", node)

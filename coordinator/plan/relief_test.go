@@ -33,7 +33,7 @@ func TestAllJoinersWorkFromTheStart(t *testing.T) {
 	for _, n := range m.nodes[3:] {
 		require.InDelta(t, 64.0/6, n.Copies, 4, n.Node)
 	}
-	require.Len(t, begun, 3*busyPlaces)
+	require.Len(t, begun, 3*busySlots)
 	for id, joiner := range begun {
 		require.Equal(t, joiner, m.targets[id].primary, "the moves that bring a primary come first")
 	}

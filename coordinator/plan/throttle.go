@@ -10,10 +10,10 @@ import (
 // Parameters of the throttle, which slows moves down.
 const (
 	throttleEvery    = time.Second            // between two steps
-	throttlePatience = 5 * time.Second        // the window of client latency
+	latencyWindow    = 5 * time.Second        // the window of client latency
 	throttleSettle   = 500 * time.Millisecond // until a step shows in the reports: a bit more than two heartbeats
 	throttleRequests = 20.0                   // a second; with fewer client requests, the throttle is off
-	throttleCalms    = 12                     // number of remembered usual p99s, throttlePatience apart
+	throttleCalms    = 12                     // number of remembered usual p99s, latencyWindow apart
 
 	throttleBegin = 1.0 / 16 // the first share
 	throttleFloor = 0.005    // the lowest share
@@ -73,7 +73,7 @@ type throttleLook struct {
 	load     float64    // of all calls for clients, in small requests a second; not all of them have a latency
 	busy     bool       // a node that works for moves is short of CPU time, and no link limits them
 	rare     bool       // the load comes in bursts, with idle seconds in between
-	recent   clientWait // in the last throttlePatience
+	recent   clientWait // in the last latencyWindow
 	fresh    clientWait // requests answered since throttle.evidenceFrom
 }
 
@@ -132,7 +132,7 @@ func (g *throttle) learn(l throttleLook) {
 	if !innocent || l.clients() < throttleRequests/2 || g.calmSince.IsZero() {
 		g.calmSince = l.now
 	}
-	if l.now.Sub(g.calmSince) < throttlePatience {
+	if l.now.Sub(g.calmSince) < latencyWindow {
 		return
 	}
 	if lowest && l.settings.GetP99Micros() == 0 {

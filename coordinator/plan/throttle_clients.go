@@ -12,7 +12,7 @@ import (
 // Gateways report the latencies of their clients, and nodes those of Go clients. They are merged in time slots, and dropped with their slot.
 const (
 	clientSlot    = 250 * time.Millisecond
-	clientSlots   = int(throttlePatience/clientSlot) + 1 // one more, because the newest is incomplete
+	clientSlots   = int(latencyWindow/clientSlot) + 1 // one more, because the newest is incomplete
 	clientHighest = int64(time.Minute / time.Microsecond)
 	clientDigits  = 2
 	// Limits for one heartbeat: more bars than a histogram of two digits has, and more requests than a gateway can
@@ -39,7 +39,7 @@ func (w clientWait) slow() bool {
 	return float64(w.late) > expected+2*math.Sqrt(expected)
 }
 
-// clientWindow merges the reports of the last throttlePatience.
+// clientWindow merges the reports of the last latencyWindow.
 type clientWindow struct {
 	begun time.Time // no reports from before this time
 	slots [clientSlots]clientHeard
@@ -57,7 +57,7 @@ func newClientHistogram() *hdr.Histogram { return hdr.New(1, clientHighest, clie
 // add adds the report of one heartbeat. It ignores a report that covers more time than the window, because its requests
 // may be too old.
 func (w *clientWindow) add(counts *kringv1.LatencyCounts, now time.Time) {
-	if counts == nil || counts.GetOverMillis() > uint64(throttlePatience.Milliseconds()) ||
+	if counts == nil || counts.GetOverMillis() > uint64(latencyWindow.Milliseconds()) ||
 		len(counts.GetUpperMicros()) != len(counts.GetCounts()) || len(counts.GetCounts()) > maxLatencyBars {
 		return
 	}
@@ -85,7 +85,7 @@ func slotOf(t time.Time) int64 { return t.UnixNano() / int64(clientSlot) }
 // waited summarizes the reports between from and now, but none older than the window. Requests that took longer than
 // threshold are late.
 func (w *clientWindow) waited(from, now time.Time, threshold time.Duration) clientWait {
-	oldest := now.Add(-throttlePatience)
+	oldest := now.Add(-latencyWindow)
 	if from.After(oldest) {
 		oldest = from
 	}

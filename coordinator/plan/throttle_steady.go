@@ -36,4 +36,4 @@ func (s *steadiness) add(requests uint64, now time.Time) {
 }
 
 // holds reports whether the load was steady at some time within the window of client latency.
-func (s *steadiness) holds(now time.Time) bool { return now.Sub(s.steady) < throttlePatience }
+func (s *steadiness) holds(now time.Time) bool { return now.Sub(s.steady) < latencyWindow }

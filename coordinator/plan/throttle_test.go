@@ -108,7 +108,7 @@ func TestThrottleConverges(t *testing.T) {
 		require.Less(t, settled[len(settled)*95/100], 2.2*right, "hardly ever far above: %s", at)
 		require.Greater(t, settled[len(settled)*5/100], right/4, "hardly ever far below: %s", at)
 		p.moving = false
-		p.run(throttlePatience)
+		p.run(latencyWindow)
 		require.InDelta(t, throttleBegin, p.throttle.share, 1e-9, "the next begin slowly, too: %s", at)
 	}
 }
@@ -153,7 +153,7 @@ func TestThrottleLetsGoWithoutClients(t *testing.T) {
 func TestThrottleOfANewLeader(t *testing.T) {
 	p := newPlant(1000, func(moved float64) float64 { return 10 + 100*moved })
 	p.moving = true
-	shares := p.run(throttlePatience)
+	shares := p.run(latencyWindow)
 	for _, s := range shares[5:] {
 		require.InDelta(t, throttleBegin, s, 1e-9)
 	}
@@ -187,7 +187,7 @@ func TestThrottleForgivesAStallBefore(t *testing.T) {
 	})
 	p.run(30 * time.Second)
 	stalled = true
-	p.run(2 * throttlePatience)
+	p.run(2 * latencyWindow)
 	stalled, p.moving = false, true
 	p.run(2 * time.Second)
 	require.InDelta(t, 30, float64(p.throttle.threshold.Microseconds())/1000, 8)
@@ -315,7 +315,7 @@ func TestOnlyASteadyLoadOfBatchesSlowsMoves(t *testing.T) {
 	}
 }
 
-func TestOnlyALightLoadLeavesMorePlaces(t *testing.T) {
+func TestOnlyALightLoadLeavesMoreSlots(t *testing.T) {
 	for _, c := range []struct {
 		busy, light bool
 		p99         time.Duration

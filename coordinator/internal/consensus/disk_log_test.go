@@ -109,7 +109,7 @@ func TestDiskLogOutlastsErrors(t *testing.T) {
 	}
 	d, err := OpenDisk(t.TempDir(), "c1", testLogger("c1"), fault)
 	require.NoError(t, err)
-	d.log.watch.patience = 50 * time.Millisecond
+	d.log.watch.timeout = 50 * time.Millisecond
 	d.log.persist()
 	index := uint64(0)
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EIO} {
@@ -163,7 +163,7 @@ func TestDiskLogContinuesInItsNextFile(t *testing.T) {
 	d, err := OpenDisk(dir, "c1", testLogger("c1"), nil)
 	require.NoError(t, err)
 	d.log.persist()
-	d.log.watch.patience = 50 * time.Millisecond
+	d.log.watch.timeout = 50 * time.Millisecond
 	const perFile, size = 4, walSegmentBytes / 4
 	inTheWay := filepath.Join(dir, "log", segment.FileName(types.SegmentInfo{ID: 1, BaseIndex: perFile + 1}))
 	require.NoError(t, os.Mkdir(inTheWay, 0o700))

@@ -18,20 +18,20 @@ const (
 
 // watchdog detects operations that take too long.
 type watchdog struct {
-	patience time.Duration
+	timeout time.Duration
 	// notify is called for every change, in order and with mu held, so it must not block. reason is the last error of
 	// the disk, or nil if the disk hangs.
 	notify func(stuck bool, operation string, reason error)
 
 	mu      sync.Mutex
-	slower  time.Duration // the patience with a slow disk; see learn
+	slower  time.Duration // the timeout with a slow disk; see learn
 	until   time.Time     // when slower ends
 	late    int           // operations in progress that take too long
 	changed chan struct{} // closed and replaced when late changes from or to 0
 }
 
-func newWatchdog(patience time.Duration) *watchdog {
-	return &watchdog{patience: patience, notify: func(bool, string, error) {}, changed: make(chan struct{})}
+func newWatchdog(timeout time.Duration) *watchdog {
+	return &watchdog{timeout: timeout, notify: func(bool, string, error) {}, changed: make(chan struct{})}
 }
 
 // stuck reports whether an operation takes too long. The channel is closed when the answer changes.
@@ -56,18 +56,18 @@ func (w *watchdog) begin(operation string) *flight {
 	f := &flight{watchdog: w, operation: operation, began: time.Now()}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	f.timer = time.AfterFunc(w.patienceAt(f.began), f.expire)
+	f.timer = time.AfterFunc(w.timeoutAt(f.began), f.expire)
 	return f
 }
 
-func (w *watchdog) patienceAt(now time.Time) time.Duration {
+func (w *watchdog) timeoutAt(now time.Time) time.Duration {
 	if now.Before(w.until) {
-		return max(w.patience, w.slower)
+		return max(w.timeout, w.slower)
 	}
-	return w.patience
+	return w.timeout
 }
 
-// learn increases the patience after an operation that was late but did not hang. Otherwise, if the disks of all
+// learn increases the timeout after an operation that was late but did not hang. Otherwise, if the disks of all
 // coordinators are slow, no coordinator would lead long enough to decide anything.
 func (w *watchdog) learn(took time.Duration, now time.Time) {
 	if took < slowDisk {
