@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/node/internal/wire"
-	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -68,8 +67,8 @@ func (n *Node) learnAccess(answer *kringv1.HeartbeatResponse) {
 
 // keepAccess stores every new list of tokens on disk until ctx ends. Heartbeats do not wait for the disk.
 func (n *Node) keepAccess(ctx context.Context) {
-	keeper, ok := n.cfg.Store.(store.AccessKeeper)
-	if !ok {
+	keeper := n.abilities.access
+	if keeper == nil {
 		return
 	}
 	for {
@@ -96,8 +95,8 @@ func (n *Node) knownAccess() *kringv1.KnownAccess {
 	if list := n.access.Load(); list != nil {
 		return list.Known()
 	}
-	keeper, ok := n.cfg.Store.(store.AccessKeeper)
-	if !ok {
+	keeper := n.abilities.access
+	if keeper == nil {
 		return nil
 	}
 	var known kringv1.KnownAccess

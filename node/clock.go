@@ -203,9 +203,10 @@ const (
 // askTime gets the time from the coordinators before this node serves requests. Otherwise keys would expire by its own
 // wall clock, which may be wrong. It returns false if the coordinators have accepted no heartbeat for some time.
 func (n *Node) askTime(ctx context.Context) bool {
+	n.upkeep.update(time.Now()) // its loop does not run yet
 	began := time.Now()
-	for last := (pulse{at: began}); time.Since(began) < askTimeFor+registerAgain; {
-		n.heartbeat(ctx, n.pulse(&last))
+	for last := (lastHeartbeat{at: began}); time.Since(began) < askTimeFor+registerAgain; {
+		n.heartbeat(ctx, n.nextHeartbeat(&last))
 		guessed := n.heard.Load() != nil && time.Since(began) >= askTimeFor
 		if guessed || n.engine.keptUnixNanos() != 0 || !backoff.Pause(ctx, askTimeEvery) {
 			return true

@@ -12,7 +12,6 @@ import (
 	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/replica"
-	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -25,14 +24,12 @@ const (
 
 // delayReports makes the reports from which the coordinators find slow nodes. Only the heartbeats use the fields after probed.
 type delayReports struct {
-	cores  func() float64 // see Config.Cores
 	stalls stall.Meter
 	probed atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
 
 	at     time.Time     // of the last report
 	cpu    time.Duration // that the process had used by then
 	chores bool          // since then
-	quota  float64       // cores that the process could keep busy then
 
 	distances distances
 }
@@ -76,7 +73,7 @@ func (d distances) updated(t *ring.Table, peers []replica.Delay) distances {
 }
 
 // report adds the delays to a heartbeat if they are due.
-func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, jobs *pacer.Pacer, t *ring.Table, stats *store.Stats, now time.Time) {
+func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, jobs *pacer.Pacer, t *ring.Table, stats *sample, now time.Time) {
 	d.chores = d.chores || len(req.GetTransfers()) > 0 || req.GetBackingUp() || req.GetLoad().GetChecking() || stats.Compacting
 	passed := now.Sub(d.at)
 	if passed < delaysEvery {
@@ -88,12 +85,11 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, jobs *pa
 	sync = cmp.Or(sync, time.Duration(d.probed.Swap(0)))
 	losses := e.takeLosses()
 	d.distances = d.distances.updated(t, peers)
-	cpu, cores := stall.CPU()
-	d.quota = d.coresOr(cores)
-	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / d.quota) }
+	cpu, _ := stall.CPU()
+	percent := func(used time.Duration) uint32 { return uint32(100 * used.Seconds() / passed.Seconds() / stats.cores) }
 	req.Delays = &kringv1.Delays{
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
-		CpuPercent: percent(cpu - d.cpu), MovesCpuPercent: percent(min(jobs.TakeMovesCPU(), cpu-d.cpu)), Millicores: uint32(1000 * d.quota),
+		CpuPercent: percent(cpu - d.cpu), MovesCpuPercent: percent(min(jobs.TakeMovesCPU(), cpu-d.cpu)), Millicores: uint32(1000 * stats.cores),
 	}
 	// In a large cluster, the followers of this node's partitions matter most.
 	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })
@@ -106,20 +102,12 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, jobs *pa
 	d.at, d.cpu, d.chores = now, cpu, false
 }
 
-// coresOr returns how many cores the process can keep busy. Without Config.Cores, that is the number of Go's threads.
-func (d *delayReports) coresOr(threads int) float64 {
-	if d.cores == nil {
-		return float64(threads)
-	}
-	return d.cores()
-}
-
 // probeDisk times the disk of a sidelined node that gets no writes, until ctx ends. Otherwise a node whose copies were replaced
 // would seem well, and get them back.
 func (n *Node) probeDisk(ctx context.Context) {
-	disk, ok := n.cfg.Store.(interface{ Probe() (bool, error) })
+	disk := n.abilities.prober
 	var syncs uint64
-	for ok && backoff.Pause(ctx, delaysEvery) {
+	for disk != nil && backoff.Pause(ctx, delaysEvery) {
 		if !isSidelined(n.table.Load(), n.cfg.ID) {
 			continue
 		}

@@ -49,9 +49,9 @@ type diskReads struct {
 	meanWaiting float64 // used only by heartbeats
 }
 
-func newDiskReads(s store.Store, p *pacer.Pacer) *diskReads {
+func newDiskReads(s coldStore, p *pacer.Pacer) *diskReads {
 	d := &diskReads{disk: cold.New(p), protocol: cold.NewPool(func() int { return protocolReaders })}
-	if s, ok := s.(coldStore); ok {
+	if s != nil {
 		d.store, d.disk = s, s.Disk()
 	}
 	d.requests = cold.NewPool(d.disk.Depth)

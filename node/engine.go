@@ -79,6 +79,7 @@ func newEngine(cfg replica.Config, reader diskReader, clock func() replica.Time)
 // diskReader lets the protocol read the store.
 type diskReader struct {
 	store      store.Store
+	abilities  *abilities
 	peers      *fullPeers
 	reads      *diskReads
 	onlyMemory bool // see withoutWaits
@@ -114,7 +115,7 @@ func (d diskReader) Kept(p ring.PartitionID, idempotencyKey []byte) (replica.Kep
 
 // Pending returns nothing for a store that is no PendingKeeper. applyLoop stops the node before such a store gets a lock.
 func (d diskReader) Pending(p ring.PartitionID) ([]*entry.Entry, error) {
-	if keeper, ok := d.store.(store.PendingKeeper); ok {
+	if keeper := d.abilities.pending; keeper != nil {
 		return keeper.Pending(p)
 	}
 	return nil, nil
@@ -247,7 +248,7 @@ const applyBytes = 1 << 20 // about the most bytes of entries that the store app
 func (e *engine) applyLoop(ctx context.Context) {
 	var batch []replica.Apply
 	var forStore []store.Applied
-	_, keepsPending := e.store.(store.PendingKeeper)
+	keepsPending := e.reader.abilities.pending != nil
 	for {
 		select {
 		case <-ctx.Done():

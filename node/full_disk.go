@@ -22,7 +22,7 @@ var transientPrefixes = [][]byte{[]byte(ownkeys.Cursors), []byte(ownkeys.Message
 const maxRecordBytes = 128 << 10
 
 func (n *Node) disk() diskReader {
-	return diskReader{store: n.cfg.Store, peers: &n.fullPeers, reads: n.diskReads}
+	return diskReader{store: n.cfg.Store, abilities: &n.abilities, peers: &n.fullPeers, reads: n.diskReads}
 }
 
 // fullest returns the in-sync copy of a partition whose disk is fullest.
@@ -155,7 +155,7 @@ func (d diskReader) ownPressure() pressure {
 	if !d.Full() {
 		return pressureNone
 	}
-	if s, ok := d.store.(interface{ Exhausted() bool }); ok && !s.Exhausted() {
+	if s := d.abilities.space; s != nil && !s.Exhausted() {
 		return pressureFull
 	}
 	return pressureExhausted

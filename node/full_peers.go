@@ -30,7 +30,7 @@ const hopelessBytes = 4 << 20
 // fullPeers knows the peers whose disks are full. It is safe for concurrent use.
 type fullPeers struct {
 	table    *atomic.Pointer[ring.Table]
-	hopeless atomic.Bool // this node's own disk, as of the last heartbeat
+	hopeless atomic.Bool // this node's own disk, as of the last upkeep
 
 	mu   sync.Mutex                                // of changes
 	full atomic.Pointer[map[ring.Replica]pressure] // nil: there is none

@@ -14,8 +14,8 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// pulse contains the values of the previous heartbeat that the next one is compared with.
-type pulse struct {
+// lastHeartbeat contains the values of the previous heartbeat that the next one is compared with.
+type lastHeartbeat struct {
 	at            time.Time
 	reads, writes uint64
 	failures      uint64
@@ -27,7 +27,7 @@ type pulse struct {
 // coordinator answers.
 func (n *Node) heartbeats(ctx context.Context) {
 	ticks := time.Tick(n.cfg.HeartbeatEvery)
-	last := pulse{at: time.Now()}
+	last := lastHeartbeat{at: time.Now()}
 	for {
 		select {
 		case <-ctx.Done():
@@ -36,16 +36,16 @@ func (n *Node) heartbeats(ctx context.Context) {
 		case <-n.beat: // a heartbeat is due at once
 		}
 		n.Ready() // notes the moment even if nothing asks at /readyz
-		n.heartbeat(ctx, n.pulse(&last))
+		n.heartbeat(ctx, n.nextHeartbeat(&last))
 	}
 }
 
-// pulse returns the next heartbeat.
-func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
-	stats := n.cfg.Store.Stats()
-	next := pulse{at: time.Now(), reads: n.reads.Load(), writes: n.writes.Load(), failures: n.failures.Load(), appended: stats.Appended,
+// nextHeartbeat collects the figures of a heartbeat. Work that decides something or may wait for Pebble is in upkeep.
+func (n *Node) nextHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
+	stats := n.upkeep.read()
+	next := lastHeartbeat{at: time.Now(), reads: n.reads.Load(), writes: n.writes.Load(), failures: n.failures.Load(), appended: stats.Appended,
 		waited: cmp.Or(last.waited, new(waitWindow))}
-	load := n.load(stats)
+	load := n.load(stats.Stats)
 	if seconds := next.at.Sub(last.at).Seconds(); seconds > 0 {
 		load.ReadsPerSecond = float64(next.reads-last.reads) / seconds
 		load.WritesPerSecond = float64(next.writes-last.writes) / seconds
@@ -71,7 +71,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 		TransferBytesSent:     n.pacedSent.Load(),
 		TransferBytesReceived: n.pacedReceived.Load(),
 		MoveTimes:             n.budget.Times(),
-		MoveAccounts:          n.accounts.Report(n.table.Load(), n.self(), next.at),
+		MoveAccounts:          n.accounts.Report(),
 		ClientLoad:            n.meter.Load(),
 		NewestLevel:           ring.NewestLevel,
 		BackingUp:             n.backups.WasActive(),
@@ -92,8 +92,7 @@ func (n *Node) pulse(last *pulse) *kringv1.HeartbeatRequest {
 	n.checker.Report(req)
 	n.delays.chores = n.diskReads.report(req) || n.delays.chores
 	n.delays.report(req, n.engine, n.pacer, n.table.Load(), &stats, next.at)
-	n.pacer.SetCores(n.delays.quota)
-	n.repairer.Report(req, stats)
+	n.repairer.Report(req, stats.Stats)
 	*last = next
 	return req
 }
@@ -202,7 +201,6 @@ func (n *Node) sidelinedCopies() (out []*kringv1.Standby) {
 
 func (n *Node) load(stats store.Stats) *kringv1.Load {
 	primaries, held := n.counts()
-	n.fullPeers.hopeless.Store(stats.FreeBytes < hopelessBytes)
 	return &kringv1.Load{
 		BytesOnDisk:       stats.LogBytes + stats.DataBytes,
 		LogBytes:          stats.LogBytes,

@@ -7,9 +7,9 @@ import (
 )
 
 // newAccounts gives package account what it needs of n.
-func newAccounts(n *Node) *account.Book {
-	disk, ok := n.cfg.Store.(account.Store)
-	if !ok {
+func newAccounts(n *Node) *account.Tracker {
+	disk := n.abilities.accounts
+	if disk == nil {
 		n.log.Warn("slow moves may start over, because the store is not the one that store.New returned")
 	}
 	return account.New(account.Config{

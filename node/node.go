@@ -91,7 +91,9 @@ type Node struct {
 	usage        *usage.Server
 	moveProgress moveProgress
 	catchUp      catchUp
-	accounts     *account.Book
+	accounts     *account.Tracker
+	abilities    abilities
+	upkeep       *upkeep
 	backups      backupServer
 	fence        fence.Server
 	lineage      *lineage.Record
@@ -139,10 +141,11 @@ func New(cfg Config) (*Node, error) {
 		alone: make(chan struct{}, 1), unnamed: make(chan struct{}, 1), newAccess: make(chan struct{}, 1),
 		closing: make(chan struct{}), parting: make(chan struct{}),
 	}
-	n.pacer = pacerOf(cfg.Store, n.log)
-	n.diskReads = newDiskReads(cfg.Store, n.pacer)
+	n.abilities = abilitiesOf(cfg.Store)
+	n.pacer = pacerOf(n.abilities.pacer, n.log)
+	n.diskReads = newDiskReads(n.abilities.cold, n.pacer)
 	n.budget = budget.New(n.pacer)
-	n.delays.cores, n.traffic = cfg.Cores, traffic.NewObserver(n.log, cfg.AuditWrites)
+	n.traffic = traffic.NewObserver(n.log, cfg.AuditWrites)
 	n.changer, n.joins, n.receiver = newChanger(n), newChanger(n), newReceiver(n)
 	var err error
 	n.fullPeers.table = &n.table
@@ -151,8 +154,9 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.engine.changes, n.engine.joins, n.engine.receiver, n.engine.setBack = n.changer, n.joins, n.receiver, n.reportSetBack
 	n.engine.links.node = n
-	n.lineage = lineage.New(cfg.Store, n.log)
+	n.lineage = lineage.New(cfg.Store, n.abilities.lineage, n.log)
 	n.createSideJobs()
+	n.upkeep = &upkeep{node: n}
 	n.backups.Lineage = n.lineage
 	n.coordinators, err = client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: cfg.Seeds, DialOptions: cfg.DialOptions, Logger: n.log, ClusterID: cfg.Store.Identity().ClusterID,

@@ -36,6 +36,7 @@ func (n *Node) takePart(ctx context.Context) error {
 	ctx, expel := context.WithCancelCause(ctx)
 	defer expel(nil)
 	var beside sync.WaitGroup
+	beside.Go(func() { n.upkeep.run(ctx) })
 	beside.Go(func() { n.heartbeats(ctx) })
 	beside.Go(func() { n.staysMember(ctx, expel) })
 	err = cachedRing.Run(ctx, n.take)

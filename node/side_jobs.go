@@ -19,7 +19,6 @@ import (
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/internal/usage"
 	"github.com/kringdb/kring/node/replica"
-	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -29,6 +28,7 @@ func (n *Node) createSideJobs() {
 	h := host.Host{
 		Store: n.cfg.Store, Pacer: n.pacer, Log: n.log, Self: n.self, ClusterID: n.clusterID, CheckCluster: n.checkCluster,
 		Table: n.table.Load, Formed: n.formed, PartitionCount: n.partitionCount, Disk: n.diskReads.disk,
+		Abilities: n.abilities.Abilities,
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
 	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
@@ -40,16 +40,18 @@ func (n *Node) createSideJobs() {
 		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
 		HasTokens: func() bool { return n.access.Load().Version() != 0 },
 	})
-	if scanner, ok := n.cfg.Store.(store.Scanner); ok {
+	if scanner := n.abilities.scanner; scanner != nil {
 		n.listings = listing.New(h, scanner)
 	}
-	n.frozen = &frozen.States{Store: n.cfg.Store, MaxKeys: maxScanKeys, MaxBytes: scanBytes}
+	n.frozen = &frozen.States{
+		Store: n.cfg.Store, Freezer: n.abilities.freezer, MaxKeys: maxScanKeys, MaxBytes: scanBytes,
+	}
 	connectFence(&n.fence, n.engine, n.checkCluster)
 }
 
 // pacerOf returns the pacer that a node shares with its store.
-func pacerOf(s store.Store, log *slog.Logger) *pacer.Pacer {
-	if owner, ok := s.(pacer.Owner); ok {
+func pacerOf(owner pacer.Owner, log *slog.Logger) *pacer.Pacer {
+	if owner != nil {
 		return owner.Pacer()
 	}
 	log.Warn("the store does not make way for moves, because it is not the one that store.New returned")
@@ -94,9 +96,9 @@ func (n *Node) chargePaced(bytes int) {
 
 // newSurveyor gives package survey what it needs of n.
 func newSurveyor(n *Node) *survey.Surveyor {
-	measurer, _ := n.cfg.Store.(store.Measurer)
 	return survey.New(survey.Config{
-		Store: measurer, Load: n.meter, Log: n.log, Pacer: n.pacer, Answered: func() { wake(n.beat) },
+		Store: n.abilities.measurer, Logs: n.abilities.logs,
+		Load: n.meter, Log: n.log, Pacer: n.pacer, Answered: func() { wake(n.beat) },
 		Primaries: func() (ids []ring.PartitionID) {
 			t, self := n.table.Load(), n.self()
 			for i := 0; t != nil && i < len(t.Partitions); i++ {

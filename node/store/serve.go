@@ -210,12 +210,17 @@ func (d *disk) beginCount(id ring.PartitionID) (c Copy, _ *pebble.Iterator, err 
 	return c, iter, diskio.DataError(err)
 }
 
-func (d *disk) Stats() Stats {
+// LogStats returns only the figures of the log. Unlike Stats, it never waits for Pebble.
+func (d *disk) LogStats() Stats {
 	l := d.log.Stats()
-	s := Stats{
+	return Stats{
 		LogBytes: l.Bytes, Syncs: l.Syncs, Records: l.Appended, SyncP99: l.SyncP99,
 		Appended: Position(l.Appended), Synced: Position(l.Synced), Unsynced: l.Unsynced,
 	}
+}
+
+func (d *disk) Stats() Stats {
+	s := d.LogStats()
 	s.CacheHits, s.CacheMisses = d.cache.hits.Load(), d.cache.misses.Load()
 	s.FreeBytes = d.space.freeBytes()
 	if d.enter() == nil {

@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/node/replica"
@@ -46,11 +47,11 @@ type Snapshot interface {
 // Keeper is a Snapshot that knows how many bytes of overwritten and deleted data it keeps on the disk, apart from the log.
 type Keeper interface{ Kept() uint64 }
 
-// Config is what a Book needs of its node.
+// Config is what a Tracker needs of its node.
 type Config struct {
-	Store Store // nil: the Book keeps no accounts
+	Store Store // nil: the Tracker keeps no accounts
 	Log   *slog.Logger
-	// Status returns the state of the node's partitions. The Book holds no lock during the call.
+	// Status returns the state of the node's partitions. The Tracker holds no lock during the call.
 	Status func() []replica.Status
 	// Size estimates the bytes of a copy.
 	Size func(ring.PartitionID) uint64
@@ -58,15 +59,15 @@ type Config struct {
 	Hurry func(map[ring.PartitionID]float64)
 }
 
-// Book has the accounts of one node. It is safe for concurrent use.
-type Book struct {
-	cfg Config
+// Tracker has the accounts of one node. It is safe for concurrent use.
+type Tracker struct {
+	cfg    Config
+	report atomic.Pointer[[]*kringv1.MoveAccount]
 
 	mu       sync.Mutex // taken before the locks of the store
 	moves    map[key]*move
 	updated  time.Time
 	released bool // the last update has abandoned a move
-	report   []*kringv1.MoveAccount
 }
 
 type key struct {
@@ -77,8 +78,8 @@ type key struct {
 // move is the account of one joiner.
 type move struct {
 	sending *Sending // nil: no snapshot is being sent
-	// While holds is set, the store keeps the entries after `after`. The joiner has those up to it, or gets them with a snapshot.
-	holds       bool
+	// While pinsLog is set, the store keeps the entries after `after`. The joiner has those up to it, or gets them with a snapshot.
+	pinsLog     bool
 	after, last uint64
 	answered    time.Time // when the joiner was last not silent
 	shrank      time.Time // when the joiner last got more than clients wrote, or the move began to keep something
@@ -100,39 +101,48 @@ func (r *rate) add(bytes uint64, passed time.Duration) {
 
 func (r *rate) perSecond() float64 { return r.bytes / max(r.seconds, updateEvery.Seconds()) }
 
-// New returns an empty Book.
-func New(cfg Config) *Book { return &Book{cfg: cfg, moves: map[key]*move{}} }
+// New returns an empty Tracker.
+func New(cfg Config) *Tracker { return &Tracker{cfg: cfg, moves: map[key]*move{}} }
 
-// Report returns the accounts for a heartbeat, and first updates them if that is due. t is the node's partition map, and may be nil. Only
-// one goroutine may call Report.
-func (b *Book) Report(t *ring.Table, self ring.Replica, now time.Time) []*kringv1.MoveAccount {
-	if b.cfg.Store == nil || t == nil || now.Sub(b.updated) < updateEvery {
-		return b.report
+// Report returns the accounts as of the last Update. It never waits.
+func (tr *Tracker) Report() []*kringv1.MoveAccount {
+	if report := tr.report.Load(); report != nil {
+		return *report
 	}
-	if b.isOpen() || slices.ContainsFunc(t.Partitions, func(p ring.Partition) bool { return len(p.Joining) > 0 && p.Primary == self }) {
-		b.update(t, b.cfg.Status(), now)
-	}
-	b.updated = now
-	return b.report
+	return nil
 }
 
-func (b *Book) isOpen() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return len(b.moves) > 0 || b.released
+// Update updates the accounts and acts on them, if that is due. t is the node's partition map, and may be nil.
+// Calls must not overlap.
+func (tr *Tracker) Update(t *ring.Table, self ring.Replica, now time.Time) {
+	if tr.cfg.Store == nil || t == nil || now.Sub(tr.updated) < updateEvery {
+		return
+	}
+	sends := func(p ring.Partition) bool { return len(p.Joining) > 0 && p.Primary == self }
+	if tr.isOpen() || slices.ContainsFunc(t.Partitions, sends) {
+		tr.update(t, tr.cfg.Status(), now)
+	}
+	tr.updated = now
 }
 
-func (b *Book) update(t *ring.Table, status []replica.Status, now time.Time) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.released { // by now, its snapshot is closed too
-		b.cfg.Store.FlushSoon()
+func (tr *Tracker) isOpen() bool {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	return len(tr.moves) > 0 || tr.released
+}
+
+func (tr *Tracker) update(t *ring.Table, status []replica.Status, now time.Time) {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if tr.released { // by now, its snapshot is closed too
+		tr.cfg.Store.FlushSoon()
 	}
-	before, hurried, disk := b.moves, map[ring.PartitionID]float64{}, spaceOf(b.cfg.Store)
-	b.moves, b.report, b.released = map[key]*move{}, nil, false
+	before, hurried, disk := tr.moves, map[ring.PartitionID]float64{}, spaceOf(tr.cfg.Store)
+	tr.moves, tr.released = map[key]*move{}, false
+	var report []*kringv1.MoveAccount
 	for k, m := range before {
 		if m.sending != nil { // it may be newer than status
-			b.moves[k] = m
+			tr.moves[k] = m
 		}
 	}
 	for i := range status {
@@ -140,25 +150,26 @@ func (b *Book) update(t *ring.Table, status []replica.Status, now time.Time) {
 		for _, j := range s.Joiners {
 			k := key{s.Partition, j.Replica}
 			m := cmp.Or(before[k], &move{after: j.Match, answered: now})
-			b.moves[k] = m
+			tr.moves[k] = m
 			member := t.Member(j.Replica.Node)
-			b.count(k.partition, m, j, s.Last, member == nil || member.Aside(), now)
-			if m.holds && disk.abandons(m, now) {
-				b.abandon(k, m)
+			tr.count(k.partition, m, j, s.Last, member == nil || member.Aside(), now)
+			if m.pinsLog && disk.abandons(m, now) {
+				tr.abandon(k, m)
 			}
-			needs := disk.hurry(m)
+			needs := disk.minRate(m)
 			if needs > 0 {
 				hurried[k.partition] += needs
 			}
 			if !j.Silent {
-				b.report = append(b.report, m.account(k, needs))
+				report = append(report, m.account(k, needs))
 			}
 		}
 	}
-	slices.SortStableFunc(b.report, func(x, y *kringv1.MoveAccount) int { return cmp.Compare(rank(x), rank(y)) })
-	b.report = b.report[:min(len(b.report), maxReported)]
-	b.keepLog()
-	b.cfg.Hurry(hurried)
+	slices.SortStableFunc(report, func(x, y *kringv1.MoveAccount) int { return cmp.Compare(rank(x), rank(y)) })
+	report = report[:min(len(report), maxReported)]
+	tr.report.Store(&report)
+	tr.keepLog()
+	tr.cfg.Hurry(hurried)
 }
 
 func rank(a *kringv1.MoveAccount) int {
@@ -170,30 +181,34 @@ func rank(a *kringv1.MoveAccount) int {
 
 // count updates the figures of a move. A joiner that catches up from the log keeps it from its first advance on, so that it never has to
 // start over with a snapshot. A sidelined one does not: it may stay behind for days.
-func (b *Book) count(id ring.PartitionID, m *move, j replica.JoinerStatus, last uint64, sidelined bool, now time.Time) {
-	s, passed := b.cfg.Store, now.Sub(b.updated)
+func (tr *Tracker) count(id ring.PartitionID, m *move, j replica.JoinerStatus, last uint64, sidelined bool, now time.Time) {
+	s, passed := tr.cfg.Store, now.Sub(tr.updated)
 	if !j.Silent {
 		m.answered = now
 	}
 	var advance uint64
 	if j.Match > m.after && !j.Snapshot {
 		advance, m.after = s.EntryBytes(id, m.after, j.Match), j.Match
-		if !m.holds && !sidelined {
-			m.holds, m.shrank = true, now
+		if !m.pinsLog && !sidelined {
+			m.pinsLog, m.shrank = true, now
 		}
 	}
-	m.holds = m.sending != nil || m.holds && now.Sub(m.answered) < silentFor
+	catchesUp := m.pinsLog && now.Sub(m.answered) < silentFor
+	m.pinsLog = m.sending != nil || catchesUp
 	kept := m.kept
-	m.copyLeft, m.logLeft, m.kept = 0, s.EntryBytes(id, m.after, last), 0
-	if m.holds {
+	m.copyLeft, m.kept = 0, 0
+	m.logLeft = s.EntryBytes(id, m.after, last)
+	if m.pinsLog {
 		m.kept = s.LogSince(id, m.after)
 	}
 	switch {
 	case m.sending != nil:
 		sent, left, garbage := m.sending.take()
-		advance, m.copyLeft, m.kept = advance+sent, left, m.kept+garbage
-	case !m.holds && (j.Snapshot || j.Match == 0):
-		m.copyLeft, m.logLeft = b.cfg.Size(id), 0
+		advance += sent
+		m.copyLeft = left
+		m.kept += garbage
+	case !m.pinsLog && (j.Snapshot || j.Match == 0):
+		m.copyLeft, m.logLeft = tr.cfg.Size(id), 0
 	}
 	if m.last != 0 {
 		m.advance.add(advance, passed)
@@ -207,37 +222,39 @@ func (b *Book) count(id ring.PartitionID, m *move, j replica.JoinerStatus, last 
 }
 
 // abandon lets go of all that a move keeps. The joiner asks for another snapshot.
-func (b *Book) abandon(k key, m *move) {
+func (tr *Tracker) abandon(k key, m *move) {
 	if m.sending != nil || m.abandoned == 0 {
-		b.cfg.Log.Warn("a move is abandoned and will start again, because it keeps too much of the disk", "partition", k.partition,
+		tr.cfg.Log.Warn("a move is abandoned and will start again, because it keeps too much of the disk", "partition", k.partition,
 			"joiner", k.joiner.Node, "kept_bytes", m.kept, "lacking_bytes", m.lacks())
 		m.abandoned++
 	}
 	if m.sending != nil {
 		close(m.sending.abandoned)
 	}
-	m.sending, m.holds, m.kept, b.released = nil, false, 0, true
+	m.sending = nil
+	m.pinsLog, m.kept = false, 0
+	tr.released = true
 }
 
 // keepLog tells the store which entries the joiners need. mu must be held.
-func (b *Book) keepLog() {
+func (tr *Tracker) keepLog() {
 	after := map[ring.PartitionID]uint64{}
-	for k, m := range b.moves {
-		if other, shared := after[k.partition]; m.holds && (!shared || m.after < other) {
+	for k, m := range tr.moves {
+		if other, shared := after[k.partition]; m.pinsLog && (!shared || m.after < other) {
 			after[k.partition] = m.after
 		}
 	}
-	b.cfg.Store.KeepLog(after)
+	tr.cfg.Store.KeepLog(after)
 }
 
-// account returns m as a message. hurry is its result of space.hurry.
-func (m *move) account(k key, hurry float64) *kringv1.MoveAccount {
-	if math.IsInf(hurry, 1) {
-		hurry = m.advance.perSecond()
+// account returns m as a message. minRate is its result of space.minRate.
+func (m *move) account(k key, minRate float64) *kringv1.MoveAccount {
+	if math.IsInf(minRate, 1) {
+		minRate = m.advance.perSecond()
 	}
 	return &kringv1.MoveAccount{
-		Partition: uint32(k.partition), To: string(k.joiner.Node), Begun: m.holds, CopyBytes: m.copyLeft, LogBytes: m.logLeft, KeptBytes: m.kept,
+		Partition: uint32(k.partition), To: string(k.joiner.Node), Begun: m.pinsLog, CopyBytes: m.copyLeft, LogBytes: m.logLeft, KeptBytes: m.kept,
 		SentBytesPerSecond: uint64(m.advance.perSecond()), WrittenBytesPerSecond: uint64(m.writes.perSecond()),
-		HurryBytesPerSecond: uint64(hurry), Abandoned: m.abandoned,
+		HurryBytesPerSecond: uint64(minRate), Abandoned: m.abandoned,
 	}
 }

@@ -19,7 +19,7 @@ var self, other = ring.Replica{Node: "n1", Store: 1}, ring.Replica{Node: "n2", S
 
 // sender is a node with one partition of 100 MiB, whose entries have 1 MiB. All that it keeps takes disk space.
 type sender struct {
-	*Book
+	*Tracker
 	table   *ring.Table
 	now     time.Time
 	last    uint64
@@ -58,7 +58,7 @@ func newSender(disk uint64) *sender {
 		Members:    []ring.Member{{Node: "n1", Store: 1}, {Node: "n2", Store: 2}},
 		Partitions: []ring.Partition{{Primary: self, Joining: []ring.Replica{other}}},
 	}}
-	s.Book = New(Config{
+	s.Tracker = New(Config{
 		Store: s, Log: slog.New(slog.DiscardHandler), Size: func(ring.PartitionID) uint64 { return 100 * mib },
 		Hurry: func(rates map[ring.PartitionID]float64) { s.hurried = rates },
 		Status: func() []replica.Status {
@@ -74,7 +74,8 @@ func newSender(disk uint64) *sender {
 // second lets a second pass, in which clients write so many entries. It returns the account, or nil.
 func (s *sender) second(entries uint64) *kringv1.MoveAccount {
 	s.now, s.last = s.now.Add(time.Second), s.last+entries
-	for _, a := range s.Report(s.table, self, s.now) {
+	s.Update(s.table, self, s.now)
+	for _, a := range s.Report() {
 		return a
 	}
 	return nil

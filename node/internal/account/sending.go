@@ -9,28 +9,28 @@ import (
 
 // Sending is a snapshot that the node sends.
 type Sending struct {
-	book      *Book
+	tracker   *Tracker
 	key       key
 	snapshot  Snapshot
 	size      uint64 // estimated
 	sent      atomic.Uint64
-	counted   uint64 // of sent; guarded by Book.mu
+	counted   uint64 // of sent; guarded by Tracker.mu
 	abandoned chan struct{}
 }
 
 // Begin enters a snapshot into the account of its joiner. The caller must call End before it closes the snapshot.
-func (b *Book) Begin(id ring.PartitionID, joiner ring.Replica, snapshot Snapshot) *Sending {
-	s := &Sending{book: b, key: key{id, joiner}, snapshot: snapshot, size: max(snapshot.Bytes(), b.cfg.Size(id)), abandoned: make(chan struct{})}
-	if b.cfg.Store == nil {
+func (tr *Tracker) Begin(id ring.PartitionID, joiner ring.Replica, snapshot Snapshot) *Sending {
+	s := &Sending{tracker: tr, key: key{id, joiner}, snapshot: snapshot, size: max(snapshot.Bytes(), tr.cfg.Size(id)), abandoned: make(chan struct{})}
+	if tr.cfg.Store == nil {
 		return s
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	m := &move{sending: s, holds: true, after: snapshot.Seq(), answered: time.Now(), shrank: time.Now()}
-	if earlier := b.moves[s.key]; earlier != nil {
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	m := &move{sending: s, pinsLog: true, after: snapshot.Seq(), answered: time.Now(), shrank: time.Now()}
+	if earlier := tr.moves[s.key]; earlier != nil {
 		m.abandoned = earlier.abandoned
 	}
-	b.moves[s.key] = m
+	tr.moves[s.key] = m
 	return s
 }
 
@@ -45,15 +45,15 @@ func (s *Sending) Abandoned() <-chan struct{} { return s.abandoned }
 
 // End ends the sending. If the snapshot was sent whole, the log stays from its end on, until the joiner has caught up.
 func (s *Sending) End(whole bool) {
-	b := s.book
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if m := b.moves[s.key]; m != nil && m.sending == s {
-		m.sending, m.holds = nil, whole
+	tr := s.tracker
+	tr.mu.Lock()
+	defer tr.mu.Unlock()
+	if m := tr.moves[s.key]; m != nil && m.sending == s {
+		m.sending, m.pinsLog = nil, whole
 		if !whole {
 			m.after = 0
 		}
-		b.keepLog()
+		tr.keepLog()
 	}
 }
 

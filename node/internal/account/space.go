@@ -6,17 +6,17 @@ import (
 )
 
 // All partitions share one log. So from the first write to a moving partition on, the move keeps everything that clients write to the
-// node. The slower the move is, the more it keeps. Its room is what it could keep before the disk is low:
+// node. The slower the move is, the more it keeps. Its headroom is what it could keep before the disk is low:
 //
-//   - Up to a quarter of the room, only the limits set its rate.
-//   - From there on, it hurries: it sends as fast as it must to end within half of the room, whatever the limits are.
-//   - Beyond the room, it is abandoned. Its next attempt hurries from the start.
+//   - Up to a quarter of the headroom, only the limits set its rate.
+//   - From there on, it hurries: it sends as fast as it must to end within half of the headroom, whatever the limits are.
+//   - Beyond the headroom, it is abandoned. Its next attempt hurries from the start.
 const (
 	// A disk is low below lowReserves times its reserve. That is the coordinators' default.
 	lowReserves = 2
-	// On a large disk, a move has at most this room, because the log's index takes memory, and a start replays the log. Beyond it, only a
+	// On a large disk, a move has at most this headroom, because the log's index takes memory, and a start replays the log. Beyond it, only a
 	// move that has not gained on the writes for stuckFor is abandoned.
-	mostRoom, stuckFor = 8 << 30, time.Minute
+	maxHeadroom, stuckFor = 8 << 30, time.Minute
 )
 
 // space is the state of the disk.
@@ -30,22 +30,22 @@ func spaceOf(s Store) space {
 	return space{float64(free), float64(reserve)}
 }
 
-// room returns how much a move may keep. Moves must also end on a disk that is low without them, because they relieve it. There, a move gets
+// headroom returns how much a move may keep. Moves must also end on a disk that is low without them, because they relieve it. There, a move gets
 // half of what is left above the reserve, and at least about what the log keeps in any case.
-func (s space) room(m *move) float64 {
+func (s space) headroom(m *move) float64 {
 	without := s.free + float64(m.kept)
 	return max(without-lowReserves*s.reserve, (without-s.reserve)/2, s.reserve/2)
 }
 
 func (s space) abandons(m *move, now time.Time) bool {
-	return float64(m.kept) > s.room(m) || m.kept > mostRoom && now.Sub(m.shrank) > stuckFor
+	return float64(m.kept) > s.headroom(m) || m.kept > maxHeadroom && now.Sub(m.shrank) > stuckFor
 }
 
-// hurry returns the bytes a second that a move needs for the sake of the disk; 0: any rate will do. It may be infinite.
-func (s space) hurry(m *move) float64 {
-	kept, half := float64(m.kept), min(s.room(m), mostRoom)/2
+// minRate returns the bytes a second that a move needs for the sake of the disk; 0: any rate will do. It may be infinite.
+func (s space) minRate(m *move) float64 {
+	kept, half := float64(m.kept), min(s.headroom(m), maxHeadroom)/2
 	switch {
-	case m.holds && m.abandoned > 0, kept >= half:
+	case m.pinsLog && m.abandoned > 0, kept >= half:
 		return math.Inf(1)
 	case kept < half/2:
 		return 0

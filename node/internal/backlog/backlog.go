@@ -18,10 +18,9 @@ type Backlog struct {
 // Store is a store that cleans up.
 type Store interface{ Backlog() Backlog }
 
-// Gauges returns the metrics of a store, or none if it is no Store.
-func Gauges(store any) []prometheus.Collector {
-	s, ok := store.(Store)
-	if !ok {
+// Gauges returns the metrics of a store, or none if it is nil.
+func Gauges(s Store) []prometheus.Collector {
+	if s == nil {
 		return nil
 	}
 	gauge := func(name, help string, value func() float64) prometheus.Collector {

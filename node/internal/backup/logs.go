@@ -19,8 +19,8 @@ func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	history, ok := s.Store.(store.Historian)
-	if !ok {
+	history := s.Abilities.Historian
+	if history == nil {
 		return nil, kverr.ToGRPC(pageError(errNoHistory))
 	}
 	defer s.pages.Add(-1)

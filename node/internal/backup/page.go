@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -63,7 +64,7 @@ func (s *Server) readPage(req *kringv1.ReadPageRequest) (*page, error) {
 	}
 	p := new(page)
 	p.Position = s.PositionAt(before, before.Applied)
-	if err := p.fill(s.Store, req); err != nil {
+	if err := p.fill(s.Abilities, req); err != nil {
 		return nil, pageError(err)
 	}
 	// In another epoch, this copy may have been dropped or replaced while it was read.
@@ -88,9 +89,9 @@ type page struct {
 }
 
 // fill checks the caller's mark, reads the records, and makes a new mark. p.Position must be set.
-func (p *page) fill(disk store.Store, req *kringv1.ReadPageRequest) error {
-	history, ok := disk.(store.Historian)
-	if !ok {
+func (p *page) fill(disk host.Abilities, req *kringv1.ReadPageRequest) error {
+	history := disk.Historian
+	if history == nil {
 		return errNoHistory
 	}
 	proven, err := continuesMark(history, p.Position, req.GetMark())
@@ -101,7 +102,7 @@ func (p *page) fill(disk store.Store, req *kringv1.ReadPageRequest) error {
 	if req.GetLog() {
 		err = p.readLog(history, req)
 	} else {
-		err = p.readKeys(disk, req)
+		err = p.readKeys(disk.Walker, req)
 	}
 	if err != nil {
 		return err
@@ -127,9 +128,8 @@ func (p *page) add(r *kringv1.BackupRecord) error {
 	return err
 }
 
-func (p *page) readKeys(disk store.Store, req *kringv1.ReadPageRequest) error {
-	walker, ok := disk.(store.Walker)
-	if !ok {
+func (p *page) readKeys(walker store.Walker, req *kringv1.ReadPageRequest) error {
+	if walker == nil {
 		return errors.New("this node's store cannot list keys")
 	}
 	var failure error

@@ -18,7 +18,8 @@ import (
 // States has the frozen states of a node. Each keeps overwritten data on the disk, so their number and their time are bounded.
 type States struct {
 	Store             store.Store
-	MaxKeys, MaxBytes int // of one answer
+	Freezer           store.Freezer // nil: the store cannot freeze
+	MaxKeys, MaxBytes int           // of one answer
 
 	mu     sync.Mutex
 	states []*frozenState // the least recently used first
@@ -41,8 +42,8 @@ var errThawed = kverr.New(kverr.PreconditionFailed, "the node no longer has the 
 
 // Scan serves a listing with ScanRequest.frozen.
 func (f *States) Scan(partitions []ring.PartitionID, req *kringv1.ScanRequest) (store.Scanned, error) {
-	freezer, ok := f.Store.(store.Freezer)
-	if !ok || len(partitions) != 1 || len(req.GetKeys()) > f.MaxKeys {
+	freezer := f.Freezer
+	if freezer == nil || len(partitions) != 1 || len(req.GetKeys()) > f.MaxKeys {
 		return store.Scanned{}, kverr.Newf(kverr.BadRequest, "a frozen state has one partition, and a request at most %d keys", f.MaxKeys)
 	}
 	state := f.use(req.GetFrozen(), partitions[0])

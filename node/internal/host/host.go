@@ -7,13 +7,24 @@ import (
 
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
+	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 )
 
+// Abilities are the optional interfaces of the store that side jobs use. Each is nil if the store lacks it.
+type Abilities struct {
+	Historian store.Historian
+	Walker    store.Walker
+	Sizer     store.Sizer
+	Checker   store.Checker
+	Repairs   interface{ Repairs() repair.Store }
+}
+
 // Host is what all side jobs need. Each job declares its other needs beside it.
 type Host struct {
 	Store          store.Store
+	Abilities      Abilities
 	Pacer          *pacer.Pacer
 	Disk           *cold.Disk
 	Log            *slog.Logger

@@ -75,7 +75,7 @@ var errRestart = errors.New("another check was requested")
 // New loads the progress of the last check. It starts nothing.
 func New(n *Config) (*Checker, *Repairer) {
 	c := &Checker{node: n, due: make(chan struct{}, 1), serving: make(chan struct{}, digestsAtOnce), record: new(kringv1.CheckRecord)}
-	c.disk, _ = n.Store.(store.Checker)
+	c.disk = n.Abilities.Checker
 	if c.disk != nil {
 		b, err := c.disk.CheckRecord()
 		if err = errors.Join(err, proto.Unmarshal(b, c.record)); err != nil {
@@ -87,7 +87,7 @@ func New(n *Config) (*Checker, *Repairer) {
 		c.record = &kringv1.CheckRecord{State: new(kringv1.CheckState), SinceUnixMillis: time.Now().UnixMilli()}
 	}
 	c.repairer = &Repairer{node: n, checker: c}
-	if s, ok := n.Store.(interface{ Repairs() repair.Store }); ok {
+	if s := n.Abilities.Repairs; s != nil {
 		c.repairer.disk = s.Repairs()
 	}
 	return c, c.repairer

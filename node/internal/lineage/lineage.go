@@ -42,12 +42,11 @@ type Record struct {
 	changed  chan struct{} // capacity 1
 }
 
-// New reads the record of a store, and adds the present start.
-func New(s store.Store, log *slog.Logger) *Record {
+// New reads the record of a store, and adds the present start. disk is s as a Disk, or nil.
+func New(s store.Store, disk Disk, log *slog.Logger) *Record {
 	id := s.Identity()
 	r := &Record{log: log, self: ring.Replica{Node: id.Node, Store: id.Store}, changed: make(chan struct{}, 1)}
-	disk, ok := s.(Disk)
-	if !ok {
+	if disk == nil {
 		return r
 	}
 	var kept kringv1.NodeHistory

@@ -102,7 +102,8 @@ func (p *Pacer) charge(job Job, worked time.Duration, urgency Urgency) (paid tim
 		cpu *= chunkOverhead
 		p.movesCPU += cpu
 	}
-	if urgency == CanWait && rule.besideMoves.share > 0 && now.Sub(p.moved) < movingFor {
+	yieldsToMoves := rule.besideMoves.share > 0 && now.Sub(p.moved) < movingFor
+	if urgency == CanWait && yieldsToMoves {
 		part = rule.besideMoves
 	}
 	if urgency == Urgent || part.share == 0 {

@@ -5,7 +5,8 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-type logReader interface {
+// LogReader is a store that tells how much of each log it has.
+type LogReader interface {
 	LastApplied(ring.PartitionID) uint64
 	Entries(p ring.PartitionID, from, to uint64, maxBytes int) ([][]byte, error)
 }
@@ -15,8 +16,8 @@ const shortLog = 16
 
 // withLogs adds to an answer the partitions whose new copies can get the log instead of a snapshot.
 func (s *Surveyor) withLogs(answer *kringv1.CopySizes) *kringv1.CopySizes {
-	logs, ok := s.cfg.Store.(logReader)
-	if !ok {
+	logs := s.cfg.Logs
+	if logs == nil {
 		return answer
 	}
 	for _, id := range s.cfg.Primaries() {

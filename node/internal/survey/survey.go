@@ -40,6 +40,7 @@ const (
 // Config is what a Surveyor needs of its node.
 type Config struct {
 	Store      store.Measurer // nil: the node reports nothing
+	Logs       LogReader      // nil: it reports no logs
 	Log        *slog.Logger
 	Primaries  func() []ring.PartitionID // sorted
 	Load       *Meter

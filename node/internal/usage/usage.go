@@ -45,8 +45,8 @@ func (s *Server) GetUsage(ctx context.Context, req *kringv1.GetUsageRequest) (*k
 }
 
 func (s *Server) measure(ctx context.Context, req *kringv1.GetUsageRequest) (*kringv1.GetUsageResponse, error) {
-	sizer, ok := s.Store.(store.Sizer)
-	if !ok {
+	sizer := s.Abilities.Sizer
+	if sizer == nil {
 		return nil, kverr.New(kverr.BadRequest, "this node's store cannot measure keys")
 	}
 	count := s.PartitionCount()

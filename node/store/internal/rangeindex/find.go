@@ -28,7 +28,7 @@ func (x *Index) Find(l Listing, keys int) Listing {
 		p.listed, p.named = true, false
 	}
 	// With twice as many entries as partitions, nearly all partitions have a key.
-	s := search{index: x, Listing: l, unread: l.Range, wanted: keys, patience: 2 * len(l.Partitions), round: math.MaxUint64}
+	s := search{index: x, Listing: l, unread: l.Range, wanted: keys, entriesLeft: 2 * len(l.Partitions), round: math.MaxUint64}
 	x.each(l.Range, l.Reverse, s.read)
 	if !s.complete {
 		return l
@@ -46,10 +46,10 @@ func (x *Index) Find(l Listing, keys int) Listing {
 type search struct {
 	index *Index
 	Listing
-	unread           Range
-	wanted, patience int    // entries
-	round            uint64 // the oldest of the leaves
-	complete         bool   // the leaves have covered all of Range
+	unread              Range
+	wanted, entriesLeft int    // entries
+	round               uint64 // the oldest of the leaves
+	complete            bool   // the leaves have covered all of Range
 }
 
 // read names the partitions that the next leaf has in the range. It reports whether the search needs another leaf.
@@ -74,13 +74,13 @@ func (s *search) read(l *leaf) bool {
 			x.partitions[e.partition].named = true
 		}
 	}
-	s.wanted, s.patience = s.wanted-len(matches), s.patience-len(matches)-1
+	s.wanted, s.entriesLeft = s.wanted-len(matches), s.entriesLeft-len(matches)-1
 	if s.Reverse {
 		s.unread.To, s.complete = l.From, l.From <= s.From
 	} else {
 		s.unread.From, s.complete = l.To, l.reaches(s.To)
 	}
-	return !s.complete && s.patience > 0
+	return !s.complete && s.entriesLeft > 0
 }
 
 // reaches reports whether r ends at or after the end of another range.

@@ -57,7 +57,7 @@ type Index struct {
 	bytes      int
 	wokenAt    int    // bytes
 	hand       string // the eviction continues here
-	learner
+	filler
 	reader  reader
 	matches entries // scratch of Find
 }

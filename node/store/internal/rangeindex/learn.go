@@ -21,8 +21,8 @@ const (
 	maxReplaced = 1024
 )
 
-// learner is the part of an Index that reads ranges from the store, in rounds.
-type learner struct {
+// filler is the part of an Index that reads ranges from the store, in rounds.
+type filler struct {
 	round    uint64   // the number of the newest
 	waste    int      // seeks in vain since it began
 	wasteful *Listing // the subject of the next round; nil: none is due
