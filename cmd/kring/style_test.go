@@ -38,9 +38,52 @@ func hidesEffect(s *ast.IfStmt) bool {
 	return !tested
 }
 
+// operators counts the && and || that join the parts of one condition.
+func operators(n ast.Node) int {
+	switch e := n.(type) {
+	case *ast.ParenExpr:
+		return operators(e.X)
+	case *ast.UnaryExpr:
+		return operators(e.X)
+	case *ast.BinaryExpr:
+		if e.Op == token.LAND || e.Op == token.LOR {
+			return 1 + operators(e.X) + operators(e.Y)
+		}
+	}
+	return 0
+}
+
+func isPacked(n ast.Node) bool { return operators(n) > 2 }
+
+func TestConditionsAboutDataHaveNames(t *testing.T) {
+	for text, want := range map[string]bool{"a && (b || c)": false, "a && !(b || c) && d": true} {
+		condition, err := parser.ParseExpr(text)
+		require.NoError(t, err)
+		require.Equal(t, want, isPacked(condition), text)
+	}
+	for _, root := range []string{
+		"cmd/internal/backup", "cmd/internal/standby", "cmd/internal/commands/backup",
+		"coordinator/failover.go", "coordinator/plan/failover.go", "node/internal/account", "node/internal/pacer",
+	} {
+		found, _ := findInSource(t, root, isPacked)
+		found = slices.DeleteFunc(found, func(at string) bool { return strings.Contains(at, "_test.go:") })
+		require.Empty(t, found, "a condition has more than three parts: give some of them a name")
+	}
+}
+
 func TestNoEffectHidesInAnIf(t *testing.T) {
-	files, found := token.NewFileSet(), []string{}
-	require.NoError(t, filepath.WalkDir("../..", func(path string, entry fs.DirEntry, err error) error {
+	found, bytes := findInSource(t, ".", func(n ast.Node) bool {
+		s, ok := n.(*ast.IfStmt)
+		return ok && hidesEffect(s)
+	})
+	require.Greater(t, bytes, 1<<20, "bytes of source that were read")
+	require.Empty(t, found, "put the statement of the header on a line of its own")
+}
+
+// findInSource returns the positions of the matching nodes under a path of the repository, and the bytes that it read.
+func findInSource(t *testing.T, root string, matches func(ast.Node) bool) (found []string, bytes int) {
+	files := token.NewFileSet()
+	require.NoError(t, filepath.WalkDir("../../"+root, func(path string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -54,13 +97,12 @@ func TestNoEffectHidesInAnIf(t *testing.T) {
 			return err
 		}
 		ast.Inspect(file, func(n ast.Node) bool {
-			if s, ok := n.(*ast.IfStmt); ok && hidesEffect(s) {
-				found = append(found, files.Position(s.Pos()).String())
+			if matches(n) {
+				found = append(found, files.Position(n.Pos()).String())
 			}
 			return true
 		})
 		return nil
 	}))
-	require.Greater(t, files.Base(), 1<<20, "bytes of source that were read")
-	require.Empty(t, found, "put the statement of the header on a line of its own")
+	return found, files.Base()
 }

@@ -35,7 +35,7 @@ func admitSuccessor(ctx context.Context, c *archive.Catalog, o archive.Common, o
 		return err
 	}
 	marker, err := whole.SuccessorMarker(ctx, cluster)
-	if err != nil || archive.Listed(whole.Sizes, marker) {
+	if err != nil || whole.Sizes.Has(marker) {
 		return err
 	}
 	return fmt.Errorf("%s has backups of cluster %s, and this is cluster %s: give each cluster its own target. If this cluster "+

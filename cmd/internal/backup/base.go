@@ -38,7 +38,7 @@ func (r *taker) chooseBase(ctx context.Context, c *archive.Catalog) (*archive.Ma
 		Cluster: r.id, After: c.LastOrder(), Partitions: make([]archive.Position, len(at.GetPartitions())), Starts: r.starts, PublicKeys: r.PublicKeys.Names(),
 	}
 	last := c.Last()
-	if last == nil || r.Full || last.Manifest != nil && (last.Manifest.Increments >= maxIncrements || last.Manifest.Bytes() > 2*last.Manifest.FullBytes) {
+	if last == nil || r.Full || fullBackupDue(last.Manifest) {
 		return m, nil
 	}
 	switch err := r.checkBase(ctx, last, at); {
@@ -62,7 +62,8 @@ func (r *taker) resume(ctx context.Context, c *archive.Catalog, at *kringv1.Back
 	if m != nil { // an interrupted run has found these, whether or not its files are of use
 		r.losses = append(r.losses, slices.DeleteFunc(m.Losses, func(l archive.Loss) bool { return !l.After.IsZero() })...)
 	}
-	if err != nil || m == nil || r.Full && m.Increments > 0 {
+	resumable := m != nil && (!r.Full || m.Increments <= 0)
+	if err != nil || !resumable {
 		return nil, err
 	}
 	if err := m.CheckListing(c.Sizes); err != nil {
@@ -82,7 +83,7 @@ func (r *taker) resume(ctx context.Context, c *archive.Catalog, at *kringv1.Back
 }
 
 // checkBase returns an obstacle unless an increment can build on a backup.
-func (r *taker) checkBase(ctx context.Context, base *archive.Info, at *kringv1.BackupPositions) error {
+func (r *taker) checkBase(ctx context.Context, base *archive.Summary, at *kringv1.BackupPositions) error {
 	if base.State != archive.Complete {
 		return obstacle{base.Err}
 	}
@@ -105,7 +106,7 @@ func (r *taker) proveContinuation(ctx context.Context, m *archive.Manifest, at *
 		return obstaclef("the encryption has changed")
 	}
 	survived := m.Starts.Survive(r.starts)
-	return archive.Each(ctx, r.Parallel, len(m.Partitions), func(ctx context.Context, i int) error {
+	return archive.InParallel(ctx, r.Parallel, len(m.Partitions), func(ctx context.Context, i int) error {
 		p, now := &m.Partitions[i], at.Partitions[i]
 		switch same := p.LeadsTo(now) && p.SamePrimary(now); {
 		case p.Seq == 0:
@@ -123,4 +124,9 @@ func (r *taker) proveContinuation(ctx context.Context, m *archive.Manifest, at *
 		}
 		return err
 	})
+}
+
+// fullBackupDue reports whether the increments up to m are too many or too large for another one. m may be nil.
+func fullBackupDue(m *archive.Manifest) bool {
+	return m != nil && (m.Increments >= maxIncrements || m.Bytes() > 2*m.FullBytes)
 }

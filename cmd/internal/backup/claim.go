@@ -27,7 +27,7 @@ type claim struct {
 	text   string
 }
 
-func newClaim(ctx context.Context, t target.Target, of archive.Series, sizes map[string]int64) (*claim, error) {
+func newClaim(ctx context.Context, t target.Target, of archive.Series, sizes archive.Listing) (*claim, error) {
 	c := &claim{target: t, slot: of.Newest(sizes), text: rand.Text() + claimSuffix}
 	if err := c.slot.Put(ctx, t, []byte(c.text)); err != nil {
 		return nil, err

@@ -233,7 +233,7 @@ func (s *continuous) run(ctx context.Context) error {
 		began := time.Now()
 		group, period := errgroup.WithContext(ctx)
 		for _, loop := range []func(context.Context) error{
-			s.cutLoop, s.readLoop, s.writeLoop, s.backupLoop, s.auditLoop, s.reportLoop, s.tokenLoop, s.pulseLoop,
+			s.cutLoop, s.readLoop, s.writeLoop, s.backupLoop, s.auditLoop, s.reportLoop, s.tokenLoop, s.idleMarkerLoop,
 		} {
 			group.Go(func() error { return loop(period) })
 		}

@@ -32,8 +32,9 @@ func (s *continuous) auditLoop(ctx context.Context) error {
 			return err
 		}
 		s.mu.Lock()
-		news := s.base == base && s.doubt == nil && err != nil && ctx.Err() == nil
-		if s.base == base && ctx.Err() == nil {
+		stillApplies := s.base == base && ctx.Err() == nil
+		news := stillApplies && s.doubt == nil && err != nil
+		if stillApplies {
 			s.doubt = err
 		}
 		s.mu.Unlock()
@@ -61,7 +62,7 @@ func (s *continuous) audit(ctx context.Context) (*archive.Manifest, error) {
 	if err := checkContinuousClaim(ctx, s.claim); err != nil || base == nil || end.Folder == archive.NoFolder {
 		return base, err
 	}
-	sizes, err := s.target.List(ctx)
+	sizes, err := archive.List(ctx, s.target)
 	if err != nil {
 		return base, err
 	}
@@ -70,13 +71,13 @@ func (s *continuous) audit(ctx context.Context) (*archive.Manifest, error) {
 			s.mustWrite.Store(true) // a segment shows that this cluster is alive, and so keeps its target
 		}
 	}
-	if !archive.Listed(sizes, archive.ManifestName(base.Moment)) {
+	if !sizes.Has(archive.ManifestName(base.Moment)) {
 		return base, archive.Damagef(archive.ManifestName(base.Moment), "it is missing")
 	}
 	if err := base.CheckListing(sizes); err != nil {
 		return base, err
 	}
-	c := &archive.Catalog{Target: s.target, Sizes: sizes, Backups: []*archive.Info{new(base.Info())}}
+	c := &archive.Catalog{Target: s.target, Sizes: sizes, Backups: []*archive.Summary{new(base.Summary())}}
 	ch := c.Chains()[0]
 	last := slices.IndexFunc(ch.Path, func(s archive.Stretch) bool { return s.Folder == end.Folder })
 	if last < 0 || !ch.Live {
@@ -98,12 +99,12 @@ func checkContinuousClaim(ctx context.Context, c *claim) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	switch sizes, failure := c.target.List(ctx); {
+	switch sizes, failure := archive.List(ctx, c.target); {
 	case failure != nil:
 		return failure
-	case archive.Listed(sizes, c.slot.File()): // the disk has just returned
+	case sizes.Has(c.slot.File()): // the disk has just returned
 		return c.check(ctx)
-	case len(archive.Moments(sizes)) > 0:
+	case len(sizes.Moments()) > 0:
 		return final{fmt.Errorf("the file %s has disappeared from %s", c.slot.File(), c.target)}
 	}
 	return fmt.Errorf("%s: %w", c.target, target.ErrVanished)
@@ -111,7 +112,7 @@ func checkContinuousClaim(ctx context.Context, c *claim) error {
 
 // identify returns the name under which the coordinators watch a target. Its random ID tells two targets apart that have the
 // same path on different machines.
-func identify(ctx context.Context, t target.Target, sizes map[string]int64) (*kringv1.StreamTarget, error) {
+func identify(ctx context.Context, t target.Target, sizes archive.Listing) (*kringv1.StreamTarget, error) {
 	named := &kringv1.StreamTarget{Name: archive.TargetName(t.String())}
 	for _, name := range slices.Sorted(maps.Keys(sizes)) {
 		if id, ok := strings.CutPrefix(name, archive.IdentityPrefix); ok && len(id) == archive.IdentityLetters {

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	pulseEvery = 15 * time.Second
-	// The pulse of a read-only cluster renews a lease: see role.ReadOnlyLasts.
-	readOnlyPulseEvery = 2 * time.Second
+	idleMarkerEvery = 15 * time.Second
+	// The idle marker of a read-only cluster renews a lease: see role.ReadOnlyLasts.
+	readOnlyIdleMarkerEvery = 2 * time.Second
 )
 
-// pulseLoop writes the pulse while no segments are written.
-func (s *continuous) pulseLoop(ctx context.Context) error {
+// idleMarkerLoop writes the idle marker while no segments are written.
+func (s *continuous) idleMarkerLoop(ctx context.Context) error {
 	var last archive.Stretch
 	var shown int64
 	for refused, failed := false, false; backoff.Pause(ctx, cutEvery); {
@@ -26,18 +26,19 @@ func (s *continuous) pulseLoop(ctx context.Context) error {
 		if end != last {
 			last, shown = end, saved
 		}
-		every := pulseEvery
+		every := idleMarkerEvery
 		if s.out.savedFence() != 0 {
-			every = readOnlyPulseEvery
+			every = readOnlyIdleMarkerEvery
 		}
 		if !s.proven() || s.relays.Load() || archive.TimeOf(saved).Sub(archive.TimeOf(shown)) < every {
 			continue
 		}
 		shown = saved
 		if !refused {
-			err := s.target.Put(ctx, archive.PulseName, fmt.Appendf(nil, archive.PulseLayout, end.Folder, end.Count, saved))
+			err := s.target.Put(ctx, archive.IdleMarkerName, fmt.Appendf(nil, archive.IdleMarkerLayout, end.Folder, end.Count, saved))
 			refused = errors.Is(err, target.ErrRefused)
-			if err != nil && !refused && !failed && ctx.Err() == nil {
+			newFailure := err != nil && !refused && !failed
+			if newFailure && ctx.Err() == nil {
 				s.Say(fmt.Sprintf("warning: a standby cannot see that this idle cluster is alive: %v", err))
 			}
 			failed = err != nil

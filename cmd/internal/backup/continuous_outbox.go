@@ -200,7 +200,7 @@ func (o *outbox) write(ctx context.Context, b *batch) error {
 			return err
 		}
 	}
-	err := archive.Each(ctx, batchUploads, len(b.files), func(ctx context.Context, i int) error {
+	err := archive.InParallel(ctx, batchUploads, len(b.files), func(ctx context.Context, i int) error {
 		if b.files[i] == nil {
 			return nil
 		}

@@ -158,7 +158,9 @@ func (s *continuous) complete(ctx context.Context, c *cut) error {
 	news := fence != t.fence || t.newTokens != nil || facts != t.facts
 	t.fence, t.facts, t.disks = fence, facts, archive.DisksAt(c.BackupPositions)
 	s.relays.Store(facts.Source != 0)
-	if c.force || news || t.unfinished || len(t.changed) > 0 || archive.TimeOf(t.moment).Sub(archive.TimeOf(t.written)) >= idleSegmentEvery {
+	hasChanges := news || t.unfinished || len(t.changed) > 0
+	idleSegmentDue := archive.TimeOf(t.moment).Sub(archive.TimeOf(t.written)) >= idleSegmentEvery
+	if c.force || hasChanges || idleSegmentDue {
 		if err := t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), false); err != nil {
 			return err
 		}

@@ -488,7 +488,7 @@ func TestStreamOnItsOwn(t *testing.T) {
 		locked(time.Minute, func() { to.listings = 0; to.arm(calls) })
 		locked(time.Hour, func() {
 			t.Logf("an idle hour: %d requests", calls-to.left)
-			require.Less(t, calls-to.left, 200+int(time.Hour/pulseEvery))
+			require.Less(t, calls-to.left, 200+int(time.Hour/idleMarkerEvery))
 			require.EqualValues(t, time.Hour/auditEvery, to.listings)
 			require.WithinDuration(t, time.Now(), archive.TimeOf(c.streamed), reportEvery+2*cutEvery)
 			c.churn(1)

@@ -50,7 +50,7 @@ func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
 		if at.GetClusterId() != c.id || len(at.GetPartitions()) != total {
 			return nil, fmt.Errorf("the gateways belong to different clusters, %s and %s: check --addr", c.id, at.GetClusterId())
 		}
-		err = archive.Each(ctx, c.options.Parallel, total, func(ctx context.Context, i int) error { return c.follow(ctx, at.Partitions[i]) })
+		err = archive.InParallel(ctx, c.options.Parallel, total, func(ctx context.Context, i int) error { return c.follow(ctx, at.Partitions[i]) })
 		after := c.current()
 		if err != nil {
 			return nil, err
@@ -107,7 +107,8 @@ func (c *copier) follow(ctx context.Context, at *kringv1.BackupPosition) (err er
 			return err
 		}
 	}
-	for ok && (p.current || p.ScanFrom != nil) && p.Seq < at.GetSeq() {
+	needsLog := func() bool { return (p.current || p.ScanFrom != nil) && p.Seq < at.GetSeq() }
+	for ok && needsLog() {
 		if ok, err = c.readLog(ctx, p, at, true); err != nil {
 			return err
 		}
@@ -151,7 +152,7 @@ func (c *copier) advanceAll(ctx context.Context, all *kringv1.BackupPositions, e
 	var done atomic.Int64
 	var begun atomic.Bool // every round reads at least one page
 	done.Store(int64(c.current()))
-	return archive.Each(ctx, c.options.Parallel, len(c.partitions), func(ctx context.Context, i int) error {
+	return archive.InParallel(ctx, c.options.Parallel, len(c.partitions), func(ctx context.Context, i int) error {
 		for p := &c.partitions[i]; !p.current && (!begun.Swap(true) || time.Now().Before(end)); {
 			if ok, err := c.advance(ctx, p, all.Partitions[i]); err != nil || !ok {
 				return err

@@ -26,7 +26,7 @@ type end struct {
 // ends returns the moments that may have writes which no other moment has: the end of the continuous backup, and the last backup.
 func (r *taker) ends(ctx context.Context, c *archive.Catalog) (all []end, err error) {
 	proven := r.atCut != nil && r.atCut.continuous.begun() // each cut of a period continues the one before
-	if !proven && len(archive.Folders(c.Sizes)) > 0 {
+	if !proven && len(c.Sizes.Folders()) > 0 {
 		if c, err = archive.ReadCatalog(ctx, r.target, r.Common, time.Time{}); err != nil {
 			return nil, err
 		}
@@ -112,7 +112,7 @@ func (r *taker) compare(ctx context.Context, e end, at *kringv1.BackupPositions)
 		return kind, nil
 	}
 	var differs, unproven atomic.Bool
-	err := archive.Each(ctx, r.Parallel, len(e.Positions), func(ctx context.Context, i int) error {
+	err := archive.InParallel(ctx, r.Parallel, len(e.Positions), func(ctx context.Context, i int) error {
 		p, now := &e.Positions[i], at.Partitions[i]
 		if differs.Load() || p.Mark != nil && p.SamePrimary(now) {
 			return nil
@@ -122,7 +122,8 @@ func (r *taker) compare(ctx context.Context, e end, at *kringv1.BackupPositions)
 		unproven.CompareAndSwap(false, !proven)
 		return err
 	})
-	if err == nil && (differs.Load() || unproven.Load() && e.Disks.RolledBack(at)) {
+	rolledBack := differs.Load() || unproven.Load() && e.Disks.RolledBack(at)
+	if err == nil && rolledBack {
 		kind = archive.Rollback
 	}
 	return kind, err
@@ -170,6 +171,6 @@ func (r *taker) noteLossEarly(ctx context.Context, w *writer, c *archive.Catalog
 // addLosses gives a manifest the held losses. A standby has lost nothing once it has reached the same moment of its source again.
 func (r *taker) addLosses(ctx context.Context, m *archive.Manifest, c *archive.Catalog) error {
 	_, err := r.findLosses(ctx, c)
-	m.Losses = slices.DeleteFunc(archive.Held(r.losses, c.Sizes), func(l archive.Loss) bool { return l.Source != 0 && m.Source >= l.Source })
+	m.Losses = slices.DeleteFunc(c.Sizes.Held(r.losses), func(l archive.Loss) bool { return l.Source != 0 && m.Source >= l.Source })
 	return err
 }

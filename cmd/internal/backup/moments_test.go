@@ -140,8 +140,8 @@ func (w *world) retention() Retention {
 
 // retaining runs a command that may apply r, and then forgets the promises that r does not make.
 func (w *world) retaining(s *shelf, r Retention, command func() error) error {
-	listing := func() map[string]int64 {
-		sizes := map[string]int64{}
+	listing := func() archive.Listing {
+		sizes := archive.Listing{}
 		for name := range s.files {
 			sizes[name] = 0
 		}
@@ -150,7 +150,7 @@ func (w *world) retaining(s *shelf, r Retention, command func() error) error {
 	sizes := listing()
 	err := command()
 	maps.Copy(sizes, listing())
-	backups := archive.Moments(sizes)
+	backups := sizes.Moments()
 	if r.KeepsAll() || len(backups) == 0 {
 		return err
 	}

@@ -303,7 +303,7 @@ func (h *history) prune() {
 func (h *history) moments() []time.Time {
 	c, err := archive.ReadCatalog(h.t.Context(), h.to, quiet, time.Now())
 	require.NoError(h.t, err)
-	return archive.Moments(c.Sizes)
+	return c.Sizes.Moments()
 }
 
 // lose takes a backup, lets the cluster lose a write of it, and takes the next one. In a healthy history, a restore raises the versions

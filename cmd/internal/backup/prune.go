@@ -33,8 +33,8 @@ type pruner struct {
 	grace  time.Duration                        // see standbyGrace; 0: none
 
 	catalog   *archive.Catalog
-	continued map[*archive.Info]bool // the backups whose segments keep keeps
-	stopped   bool                   // the checkpoint no longer counts
+	continued map[*archive.Summary]bool // the backups whose segments keep keeps
+	stopped   bool                      // the checkpoint no longer counts
 	result    Pruned
 }
 
@@ -53,13 +53,13 @@ func Prune(ctx context.Context, c archive.Cluster, t target.Target, o archive.Co
 func Delete(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, moment time.Time, dryRun bool) (*Pruned, error) {
 	p := newPruner(ctx, c, t, o, dryRun)
 	p.strict = true
-	return &p.result, p.run(ctx, func(context.Context) ([]*archive.Info, error) {
+	return &p.result, p.run(ctx, func(context.Context) ([]*archive.Summary, error) {
 		backups := p.catalog.Backups
-		i := slices.IndexFunc(backups, func(i *archive.Info) bool { return i.Moment.Equal(moment) })
+		i := slices.IndexFunc(backups, func(i *archive.Summary) bool { return i.Moment.Equal(moment) })
 		if i < 0 {
 			return nil, fmt.Errorf("%s has %w of exactly %s: give a moment from 'kring backup list'", t, archive.ErrNoBackup, archive.Stamp(moment))
 		}
-		return []*archive.Info{backups[i]}, nil
+		return []*archive.Summary{backups[i]}, nil
 	})
 }
 
@@ -81,7 +81,7 @@ func DeleteUnfinished(ctx context.Context, t target.Target, o archive.Common, dr
 	if err := p.stopBackup(ctx); err != nil && !errors.Is(err, target.ErrFull) { // no backup runs in a full target
 		return &p.result, err
 	}
-	return &p.result, p.sweep(ctx, []*archive.Info{{Manifest: m}})
+	return &p.result, p.sweep(ctx, []*archive.Summary{{Manifest: m}})
 }
 
 // stopBackup makes a running backup fail, because it may need files that are about to go.
@@ -102,7 +102,7 @@ func newPruner(ctx context.Context, c archive.Cluster, t target.Target, o archiv
 }
 
 // run deletes the backups that choose returns. It calls choose again if it finds that a backup is not intact.
-func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archive.Info, error)) (err error) {
+func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archive.Summary, error)) (err error) {
 	if p.catalog, err = archive.ReadCatalog(ctx, p.target, p.Common, time.Time{}); err != nil {
 		return err
 	}
@@ -111,7 +111,7 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archi
 		return err
 	}
 	var refused error
-	var deleted []*archive.Info
+	var deleted []*archive.Summary
 	for _, info := range doomed {
 		switch err := p.delete(ctx, archive.ManifestName(info.Moment)); {
 		case errors.Is(err, target.ErrRefused): // a lock may have ended for other backups
@@ -132,16 +132,16 @@ func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archi
 }
 
 // expired returns the backups that keep needs neither for themselves nor for the moments after them.
-func (p *pruner) expired(ctx context.Context) (doomed []*archive.Info, err error) {
+func (p *pruner) expired(ctx context.Context) (doomed []*archive.Summary, err error) {
 	if p.continued, err = withSegments(ctx, p.catalog, p.keep); err != nil {
 		return nil, err
 	}
 	doomed, err = p.keep.doomed(p.catalog.Backups)
-	return slices.DeleteFunc(doomed, func(i *archive.Info) bool { return p.continued[i] }), err
+	return slices.DeleteFunc(doomed, func(i *archive.Summary) bool { return p.continued[i] }), err
 }
 
 // plan returns the backups that may go.
-func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*archive.Info, error)) ([]*archive.Info, error) {
+func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*archive.Summary, error)) ([]*archive.Summary, error) {
 	for { // each round ends the plan, or finds a problem in a backup that counted as complete
 		doomed, err := choose(ctx)
 		if err != nil {
@@ -168,9 +168,9 @@ func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*arch
 
 // spareLastCopies removes the backups with the newest tokens and settings from doomed. An operator who names such a
 // backup may delete it.
-func (p *pruner) spareLastCopies(doomed []*archive.Info) []*archive.Info {
+func (p *pruner) spareLastCopies(doomed []*archive.Summary) []*archive.Summary {
 	last := lastCopies(p.catalog.Backups)
-	return slices.DeleteFunc(doomed, func(info *archive.Info) bool {
+	return slices.DeleteFunc(doomed, func(info *archive.Summary) bool {
 		what, spared := last[info]
 		if spared && !p.strict {
 			p.Say(fmt.Sprintf("the backup of %s stays: no later one has the cluster's %s", archive.Stamp(info.Moment), what))
@@ -180,7 +180,7 @@ func (p *pruner) spareLastCopies(doomed []*archive.Info) []*archive.Info {
 }
 
 // spareUsed removes the backups of unfinished restores and of held moments from doomed. Newer backups may lack their keys.
-func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Info) (free []*archive.Info, err error) {
+func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Summary) (free []*archive.Summary, err error) {
 	if len(doomed) == 0 {
 		return nil, nil
 	}
@@ -210,7 +210,7 @@ func (p *pruner) spareUsed(ctx context.Context, doomed []*archive.Info) (free []
 // usedBackups says which restore or loss needs the backup of each moment. For the cluster that has answered, its notes decide.
 func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupNotes) (map[int64]string, error) {
 	used := make(map[int64]string)
-	for _, pin := range archive.Pins(c.Sizes) {
+	for _, pin := range c.Sizes.Pins() {
 		if !pin.Expired() && (notes == nil || pin.Cluster != archive.ShortHash(notes.GetClusterId())) {
 			used[pin.Moment] = fmt.Sprintf("a restore of it began at %s and is not finished. Complete that, or remove the file %s",
 				archive.Stamp(time.UnixMilli(pin.Since)), pin.Name())
@@ -218,7 +218,7 @@ func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupN
 	}
 	for _, r := range notes.GetRestores() {
 		moment := archive.TimeOf(r.GetMomentUnixMillis())
-		if !archive.Listed(c.Sizes, archive.ManifestName(moment)) {
+		if !c.Sizes.Has(archive.ManifestName(moment)) {
 			found, err := c.FindInChains(ctx, moment)
 			if err != nil {
 				return nil, err
@@ -238,8 +238,8 @@ func usedBackups(ctx context.Context, c *archive.Catalog, notes *kringv1.BackupN
 
 // filesToCheck returns the fewest files that prove that no last intact backup is among doomed. They are the files of one
 // remaining backup, without those that every complete doomed backup needs too, and without those just written.
-func (p *pruner) filesToCheck(doomed []*archive.Info) ([]archive.File, error) {
-	users, complete, goes := make(map[archive.File]int), 0, make(map[*archive.Info]bool)
+func (p *pruner) filesToCheck(doomed []*archive.Summary) ([]archive.File, error) {
+	users, complete, goes := make(map[archive.File]int), 0, make(map[*archive.Summary]bool)
 	for _, info := range doomed {
 		goes[info] = true
 		if info.State == archive.Damaged {

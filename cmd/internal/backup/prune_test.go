@@ -168,9 +168,9 @@ func TestPruneBesideABackup(t *testing.T) {
 }
 
 func TestRetention(t *testing.T) {
-	var backups []*archive.Info // twice a day, from Wednesday, 1 January
+	var backups []*archive.Summary // twice a day, from Wednesday, 1 January
 	for at := time.Date(2025, 1, 1, 6, 0, 0, 0, time.UTC); at.Month() < time.March || at.Day() < 6; at = at.Add(12 * time.Hour) {
-		backups = append(backups, &archive.Info{Moment: at, State: archive.Complete})
+		backups = append(backups, &archive.Summary{Moment: at, State: archive.Complete})
 	}
 	kept := func(r Retention) string {
 		doomed, err := r.doomed(backups)

@@ -76,11 +76,11 @@ func lossesAt(losses []archive.Loss, at time.Time) []archive.Loss {
 // wasReleased reports whether the target has released a moment up to at, with no backup in between.
 func wasReleased(c *archive.Catalog, at time.Time) bool {
 	between := func(released int64) bool {
-		return slices.ContainsFunc(c.Backups, func(b *archive.Info) bool {
+		return slices.ContainsFunc(c.Backups, func(b *archive.Summary) bool {
 			return b.Moment.UnixMilli() > released && !b.Moment.After(at)
 		})
 	}
-	return slices.ContainsFunc(archive.Released(c.Sizes), func(released int64) bool {
+	return slices.ContainsFunc(c.Sizes.Released(), func(released int64) bool {
 		return released <= at.UnixMilli() && !between(released)
 	})
 }
@@ -180,12 +180,12 @@ func lossReport(ctx context.Context, t target.Target, losses []archive.Loss, flo
 		return nil, err
 	}
 	var held []int64
-	for _, l := range archive.Held(losses, markers) {
+	for _, l := range archive.Listing(markers).Held(losses) {
 		held = append(held, l.Before.UnixMilli())
 	}
 	newest := func(moments []int64) []int64 { return moments[max(len(moments)-maxReportedMoments, 0):] }
 	return &kringv1.LossReport{
 		Target: archive.TargetName(t.String()), ComparedFloors: floors,
-		HeldUnixMillis: newest(held), ReleasedUnixMillis: newest(archive.Released(markers)),
+		HeldUnixMillis: newest(held), ReleasedUnixMillis: newest(archive.Listing(markers).Released()),
 	}, nil
 }

@@ -24,15 +24,15 @@ func (r Retention) KeepsAll() bool { return r == Retention{} }
 
 // doomed returns the backups that no rule keeps. The rules apply once to the complete backups, so that no other one takes
 // their place. They also apply to all backups, because an operator may still repair a damaged one.
-func (r Retention) doomed(backups []*archive.Info) ([]*archive.Info, error) {
-	kept := make(map[*archive.Info]bool)
+func (r Retention) doomed(backups []*archive.Summary) ([]*archive.Summary, error) {
+	kept := make(map[*archive.Summary]bool)
 	r.keep(backups, kept)
 	r.keep(complete(backups), kept)
-	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Info) bool { return kept[i] }), nil
+	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Summary) bool { return kept[i] }), nil
 }
 
 // horizon returns the time from which on Last and Within promise every moment of a continuous backup.
-func (r Retention) horizon(backups []*archive.Info) time.Time {
+func (r Retention) horizon(backups []*archive.Summary) time.Time {
 	horizon := backups[len(backups)-1].Moment
 	if r.Within > 0 {
 		horizon = r.windowStart(backups)
@@ -45,9 +45,9 @@ func (r Retention) horizon(backups []*archive.Info) time.Time {
 
 // withSegments returns the backups whose segments r keeps. Beside those that Last and Within keep, these are the earlier ones
 // whose chains reach beyond the horizon, and the one that a continuous backup continues.
-func withSegments(ctx context.Context, c *archive.Catalog, r Retention) (map[*archive.Info]bool, error) {
-	kept, chains := make(map[*archive.Info]bool), c.Chains()
-	for _, backups := range [][]*archive.Info{c.Backups, complete(c.Backups)} {
+func withSegments(ctx context.Context, c *archive.Catalog, r Retention) (map[*archive.Summary]bool, error) {
+	kept, chains := make(map[*archive.Summary]bool), c.Chains()
+	for _, backups := range [][]*archive.Summary{c.Backups, complete(c.Backups)} {
 		if len(backups) == 0 {
 			continue
 		}
@@ -70,15 +70,15 @@ func withSegments(ctx context.Context, c *archive.Catalog, r Retention) (map[*ar
 	return kept, nil
 }
 
-func complete(backups []*archive.Info) []*archive.Info {
-	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Info) bool { return i.State != archive.Complete })
+func complete(backups []*archive.Summary) []*archive.Summary {
+	return slices.DeleteFunc(slices.Clone(backups), func(i *archive.Summary) bool { return i.State != archive.Complete })
 }
 
 // lastCopies returns the backups that have the newest tokens and settings, with the name of what they have.
 // A backup lacks the tokens if no administrator took it, and both if no coordinator answered. A restore reads them from the
 // manifest alone, so damaged data files do not matter.
-func lastCopies(backups []*archive.Info) map[*archive.Info]string {
-	var tokens, settings *archive.Info
+func lastCopies(backups []*archive.Summary) map[*archive.Summary]string {
+	var tokens, settings *archive.Summary
 	for _, info := range backups {
 		if info.Manifest == nil || info.Manifest.Settings == nil {
 			continue
@@ -88,14 +88,14 @@ func lastCopies(backups []*archive.Info) map[*archive.Info]string {
 			tokens = info
 		}
 	}
-	last := map[*archive.Info]string{settings: "settings"}
+	last := map[*archive.Summary]string{settings: "settings"}
 	last[tokens] = "tokens"
 	delete(last, nil)
 	return last
 }
 
 // keep adds to kept. backups are in the order in which they were taken, and the last one always stays.
-func (r Retention) keep(backups []*archive.Info, kept map[*archive.Info]bool) {
+func (r Retention) keep(backups []*archive.Summary, kept map[*archive.Summary]bool) {
 	if len(backups) == 0 {
 		return
 	}
@@ -108,12 +108,12 @@ func (r Retention) keep(backups []*archive.Info, kept map[*archive.Info]bool) {
 }
 
 // first returns the first backup that Last or Within keeps.
-func (r Retention) first(backups []*archive.Info) int {
+func (r Retention) first(backups []*archive.Summary) int {
 	return min(max(len(backups)-max(r.Last, 1), 0), r.firstWithin(backups))
 }
 
 // windowStart returns when the time of Within begins.
-func (r Retention) windowStart(backups []*archive.Info) time.Time {
+func (r Retention) windowStart(backups []*archive.Summary) time.Time {
 	end := backups[len(backups)-1].Moment
 	if now := time.Now(); end.After(now) {
 		end = now
@@ -123,9 +123,9 @@ func (r Retention) windowStart(backups []*archive.Info) time.Time {
 
 // firstWithin returns the first backup that Within keeps. All later ones stay too, whatever their dates. A date in the
 // future neither ages the other backups, nor keeps them.
-func (r Retention) firstWithin(backups []*archive.Info) int {
+func (r Retention) firstWithin(backups []*archive.Summary) int {
 	start := r.windowStart(backups)
-	first := slices.IndexFunc(backups, func(i *archive.Info) bool {
+	first := slices.IndexFunc(backups, func(i *archive.Summary) bool {
 		return !i.Moment.Before(start) && time.Until(i.Moment) <= archive.ClockSlack
 	})
 	switch {
@@ -137,7 +137,7 @@ func (r Retention) firstWithin(backups []*archive.Info) int {
 	return first
 }
 
-func keepPeriods(backups []*archive.Info, kept map[*archive.Info]bool, count int, period func(time.Time) string) {
+func keepPeriods(backups []*archive.Summary, kept map[*archive.Summary]bool, count int, period func(time.Time) string) {
 	seen := make(map[string]bool)
 	for _, info := range slices.Backward(backups) {
 		if p := period(info.Moment.UTC()); len(seen) < count && !seen[p] {

@@ -15,7 +15,7 @@ import (
 )
 
 // sweep deletes the files that no backup needs, after the manifests of some backups were deleted.
-func (p *pruner) sweep(ctx context.Context, deleted []*archive.Info) error {
+func (p *pruner) sweep(ctx context.Context, deleted []*archive.Summary) error {
 	garbage, err := p.unusedData(ctx, deleted)
 	if err != nil {
 		return err
@@ -46,7 +46,7 @@ func (p *pruner) sweep(ctx context.Context, deleted []*archive.Info) error {
 //
 // The order of its reads matters. A run that wrote a file of the catalog has the claim, or has lost it. If it has lost the
 // claim, its files matter only if the checkpoint or a manifest names them, and both are read later.
-func (p *pruner) unusedData(ctx context.Context, deleted []*archive.Info) ([]string, error) {
+func (p *pruner) unusedData(ctx context.Context, deleted []*archive.Summary) ([]string, error) {
 	running := p.runningPrefix(ctx)
 	checkpoint, err := p.catalog.Checkpoint(ctx)
 	if errors.Is(err, archive.ErrDamaged) || errors.Is(err, target.ErrArchived) { // no run resumes it
@@ -55,7 +55,7 @@ func (p *pruner) unusedData(ctx context.Context, deleted []*archive.Info) ([]str
 	if err != nil {
 		return nil, err
 	}
-	now, err := p.target.List(ctx)
+	now, err := archive.List(ctx, p.target)
 	if err != nil {
 		return nil, err
 	}
@@ -65,12 +65,12 @@ func (p *pruner) unusedData(ctx context.Context, deleted []*archive.Info) ([]str
 	}
 	for _, info := range deleted {
 		for _, f := range info.Files() {
-			unused[f.Name] = archive.Listed(now, f.Name)
+			unused[f.Name] = now.Has(f.Name)
 		}
 	}
 	users := p.remaining(ctx, now, deleted)
 	if checkpoint != nil && !p.stopped {
-		users = append(users, &archive.Info{Manifest: checkpoint})
+		users = append(users, &archive.Summary{Manifest: checkpoint})
 	}
 	for _, info := range users {
 		if info.Manifest == nil { // an operator may have a good copy of the manifest
@@ -96,12 +96,12 @@ func (p *pruner) runningPrefix(ctx context.Context) string {
 }
 
 // remaining returns the backups in a listing, without the deleted ones. It reads those that the catalog does not have.
-func (p *pruner) remaining(ctx context.Context, sizes map[string]int64, deleted []*archive.Info) (all []*archive.Info) {
-	known := make(map[int64]*archive.Info)
+func (p *pruner) remaining(ctx context.Context, sizes archive.Listing, deleted []*archive.Summary) (all []*archive.Summary) {
+	known := make(map[int64]*archive.Summary)
 	for _, info := range p.catalog.Backups {
 		known[info.Moment.UnixMilli()] = info
 	}
-	for _, moment := range archive.Moments(sizes) {
+	for _, moment := range sizes.Moments() {
 		switch info := known[moment.UnixMilli()]; {
 		case slices.Contains(p.catalog.Barriers, archive.ManifestName(moment)):
 		case info == nil:
@@ -115,9 +115,11 @@ func (p *pruner) remaining(ctx context.Context, sizes map[string]int64, deleted 
 
 // unusedMarkers returns the markers that no longer say anything, once garbage is deleted.
 func (p *pruner) unusedMarkers(garbage []string) (names []string) {
-	sizes, live := p.catalog.Sizes, archive.LiveFolders(p.catalog.Sizes)
+	sizes, live := p.catalog.Sizes, p.catalog.Sizes.LiveFolders()
 	for name := range sizes {
-		if file, ok := strings.CutPrefix(name, archive.DamagedPrefix); ok && archive.DataName.MatchString(file) && (!archive.Listed(sizes, file) || slices.Contains(garbage, file)) {
+		file, isMarker := strings.CutPrefix(name, archive.DamagedPrefix)
+		marksDataFile := isMarker && archive.DataName.MatchString(file)
+		if marksDataFile && (!sizes.Has(file) || slices.Contains(garbage, file)) {
 			names = append(names, name)
 		}
 		if segment, ok := strings.CutPrefix(name, archive.DamagedSegmentPrefix); ok && !live[strings.Split(segment, "-")[0]] {
@@ -127,7 +129,7 @@ func (p *pruner) unusedMarkers(garbage []string) (names []string) {
 			names = append(names, name)
 		}
 	}
-	for _, pin := range archive.Pins(sizes) {
+	for _, pin := range sizes.Pins() {
 		if pin.Expired() {
 			names = append(names, pin.Name())
 		}
@@ -136,7 +138,7 @@ func (p *pruner) unusedMarkers(garbage []string) (names []string) {
 }
 
 // deletePartialFiles deletes what killed runs have left behind. A running backup fails if it loses its partial file.
-func deletePartialFiles(ctx context.Context, t target.Target, sizes map[string]int64) error {
+func deletePartialFiles(ctx context.Context, t target.Target, sizes archive.Listing) error {
 	for name := range sizes {
 		if strings.HasPrefix(name, target.Partial) {
 			if err := t.Delete(ctx, name); err != nil {

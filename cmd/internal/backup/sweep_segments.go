@@ -16,8 +16,8 @@ const standbyGrace = 20 * time.Minute
 
 // sweepSegments deletes the folders of segments that no remaining backup leads to. It reads the manifests after the markers,
 // because a continuous backup writes them in the opposite order.
-func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Info) error {
-	candidates := archive.Folders(p.catalog.Sizes)
+func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Summary) error {
+	candidates := p.catalog.Sizes.Folders()
 	if len(candidates) == 0 {
 		return nil
 	}
@@ -25,7 +25,7 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Info) err
 	if err != nil {
 		return err
 	}
-	now, err := p.target.List(ctx)
+	now, err := archive.List(ctx, p.target)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Info) err
 		}
 	}
 	needed, next := make(map[string]bool), make(map[string][]string)
-	for _, f := range archive.Folders(now) {
+	for _, f := range now.Folders() {
 		next[f.Parent] = append(next[f.Parent], f.ID)
 		if f.Parent != archive.NoFolder && time.Since(f.Began()).Abs() < p.grace {
 			reached = append(reached, f.Parent)
@@ -68,13 +68,13 @@ func (p *pruner) sweepSegments(ctx context.Context, deleted []*archive.Info) err
 }
 
 // keptAlone returns the backups that keep no segments. Otherwise the oldest monthly backup would keep every segment since.
-func (p *pruner) keptAlone(ctx context.Context) ([]*archive.Info, error) {
+func (p *pruner) keptAlone(ctx context.Context) ([]*archive.Summary, error) {
 	if p.keep.KeepsAll() {
 		return nil, nil
 	}
 	silent := *p
 	silent.Say = func(string) {}
-	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.Backups), func(i *archive.Info) bool { return p.continued[i] }))
+	return silent.spareUsed(ctx, slices.DeleteFunc(slices.Clone(p.catalog.Backups), func(i *archive.Summary) bool { return p.continued[i] }))
 }
 
 // deleteFolder deletes a folder so that no reader takes a part of it for damage, and the next run finds the rest after an
@@ -98,7 +98,7 @@ func (p *pruner) deleteSegments(ctx context.Context, folder string) error {
 	}
 	names := slices.Sorted(maps.Keys(sizes))
 	var freed atomic.Int64
-	err = archive.Each(ctx, p.Parallel, len(names), func(ctx context.Context, i int) error {
+	err = archive.InParallel(ctx, p.Parallel, len(names), func(ctx context.Context, i int) error {
 		name := names[len(names)-1-i] // what remains still has no gap
 		if !p.result.DryRun {
 			if err := p.target.Delete(ctx, archive.FolderPath(folder)+"/"+name); err != nil {

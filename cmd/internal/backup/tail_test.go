@@ -180,8 +180,8 @@ func TestTailReportsGaps(t *testing.T) {
 			s.restart()
 			newer := s.continuous
 			_, end := s.out.saved()
-			marker := slices.IndexFunc(archive.Folders(mustList(s)), func(f archive.Folder) bool { return f.ID == end.Folder })
-			name := archive.Folders(mustList(s))[marker].Marker()
+			marker := slices.IndexFunc(mustList(s).Folders(), func(f archive.Folder) bool { return f.ID == end.Folder })
+			name := mustList(s).Folders()[marker].Marker()
 			delete(s.to.files, name) // it is still in transfer
 			s.continuous = old
 			r.requireAt(s.seconds(1)[0])
@@ -200,7 +200,7 @@ func TestTailReportsGaps(t *testing.T) {
 	}
 }
 
-func mustList(s *streamed) map[string]int64 {
+func mustList(s *streamed) archive.Listing {
 	sizes, err := s.to.List(s.t.Context())
 	require.NoError(s.t, err)
 	return sizes
@@ -344,17 +344,17 @@ func TestIdleSourceGivesSignsOfLife(t *testing.T) {
 				require.NoError(t, err)
 				return time.Since(archive.Latest(r.Moment, end.Until))
 			}
-			require.LessOrEqual(t, lag(), pulseEvery+3*cutEvery)
+			require.LessOrEqual(t, lag(), idleMarkerEvery+3*cutEvery)
 			require.NoError(t, l.stop())
 			require.GreaterOrEqual(t, lag(), 2*time.Minute, "a stopped one gives none")
 		})
 	}
 }
 
-func FuzzPulse(f *testing.F) {
+func FuzzIdleMarker(f *testing.F) {
 	f.Add("1700000000000ABCDEFGH 3 1700000000000")
 	f.Fuzz(func(t *testing.T, text string) {
-		if at, _, ok := archive.ParsePulse(text); ok {
+		if at, _, ok := archive.ParseIdleMarker(text); ok {
 			require.True(t, strings.HasPrefix(text, at.Folder+" "))
 		}
 	})

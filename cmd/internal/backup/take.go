@@ -36,7 +36,7 @@ type TakeOptions struct {
 
 // Taken describes a new backup.
 type Taken struct {
-	archive.Info
+	archive.Summary
 	Target     string `json:"target"`
 	HeldMicros uint64 `json:"held_micros"` // how long writes waited for its moment
 	Deleted    int    `json:"deleted"`     // old backups
@@ -87,7 +87,7 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	if o.atCut != nil {
 		o.atCut.complete(ctx, w.m)
 	}
-	if all := archive.Moments(before.Sizes); len(all) > 0 && all[len(all)-1].Sub(w.m.Moment) > archive.ClockSlack {
+	if all := before.Sizes.Moments(); len(all) > 0 && all[len(all)-1].Sub(w.m.Moment) > archive.ClockSlack {
 		o.Say(fmt.Sprintf("an earlier backup is dated %s, after this one: the cluster's clock was wrong then, or is wrong now. "+
 			"'kring backup delete' removes a backup", archive.Stamp(all[len(all)-1])))
 	}
@@ -96,7 +96,7 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	}
 	before.AdjustBarriers(ctx, w.m.Moment, o.Common)
 	err = r.cleanUp(ctx, w)
-	return &Taken{Info: w.m.Info(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deleted}, err
+	return &Taken{Summary: w.m.Summary(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deleted}, err
 }
 
 // Due returns how long a schedule with this interval must wait for its next backup, and the ID of the cluster. It refuses
@@ -107,7 +107,8 @@ func Due(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions,
 		return 0, "", err
 	}
 	last, cluster := backups.Last(), at.GetClusterId()
-	if last == nil || last.State != archive.Complete || last.Cluster != cluster || !slices.Equal(last.Manifest.PublicKeys, o.PublicKeys.Names()) {
+	ownAndComplete := last != nil && last.State == archive.Complete && last.Cluster == cluster
+	if !ownAndComplete || !slices.Equal(last.Manifest.PublicKeys, o.PublicKeys.Names()) {
 		return 0, cluster, nil
 	}
 	age := time.UnixMilli(at.GetUnixMillis()).Sub(last.Moment)
@@ -123,7 +124,7 @@ func look(ctx context.Context, c archive.Cluster, t target.Target, o *TakeOption
 	if err != nil {
 		return nil, nil, err
 	}
-	sizes, err := t.List(ctx)
+	sizes, err := archive.List(ctx, t)
 	if err != nil {
 		return nil, nil, err
 	}

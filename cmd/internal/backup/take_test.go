@@ -221,7 +221,7 @@ func FuzzDecoders(f *testing.F) {
 		if _, err := (&archive.Manifest{Settings: packed}).ReadSettings(quiet.SecretKeys); err != nil {
 			require.ErrorIs(t, err, archive.ErrDamaged)
 		}
-		for _, pin := range archive.Pins(map[string]int64{string(b): 0}) {
+		for _, pin := range (archive.Listing{string(b): 0}).Pins() {
 			require.Equal(t, string(b), pin.Name())
 		}
 		require.Equal(t, b != nil, (&archive.Position{Mark: b}).DecodedMark() != nil)

@@ -141,7 +141,7 @@ func (w *writer) finish(ctx context.Context, moment time.Time, before *archive.C
 	if err := w.claim.check(ctx); err != nil {
 		return err
 	}
-	sizes, err := w.target.List(ctx)
+	sizes, err := archive.List(ctx, w.target)
 	if err != nil {
 		return err
 	}

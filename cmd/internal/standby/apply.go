@@ -35,7 +35,7 @@ var errVersions = errors.New("the versions of the source approach those of this 
 // applier brings a standby to the newest cut of its source. After an error, it continues where it was. state.go has its states.
 type applier struct {
 	Options
-	*hold
+	*writeLease
 	source     Source
 	id         string   // of the standby
 	partitions uint32   // of the standby; 0: not known yet
@@ -48,8 +48,8 @@ type applier struct {
 	changed time.Time   // when a step last had keys
 }
 
-func newApplier(h *hold, source Source, o Options) *applier {
-	return &applier{Options: o, hold: h, source: source, id: h.state.GetClusterId(), proof: new(proof), changed: time.Now()}
+func newApplier(lease *writeLease, source Source, o Options) *applier {
+	return &applier{Options: o, writeLease: lease, source: source, id: lease.state.GetClusterId(), proof: new(proof), changed: time.Now()}
 }
 
 func readingOf(p *progress) readback.Reading {
@@ -60,7 +60,7 @@ func (a *applier) applySegments(ctx context.Context) (problem, _ error) {
 	from := readingOf(a.look())
 	from.Loaded = a.proof.loaded
 	if a.mode == ring.FenceStandby { // a promotion takes the target as it is
-		from.Patience = transferLasts
+		from.GapTimeout = transferLasts
 	}
 	end, err := a.source.Follow(ctx, from, func(s *readback.Step) error { return a.step(ctx, s) })
 	if err != nil {

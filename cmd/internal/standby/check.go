@@ -54,7 +54,8 @@ func (a *applier) checkKeys(ctx context.Context) error {
 		noted = e.record.GetProgress()
 	}
 	v := e.judge(noted, s)
-	if v.doubt != "" && !decided && (noted.GetApplied() != nil || noted.GetLoad() != nil || noted.GetSource() != v.Source) {
+	losesProgress := noted.GetApplied() != nil || noted.GetLoad() != nil || noted.GetSource() != v.Source
+	if v.doubt != "" && !decided && losesProgress {
 		a.Say("warning: the standby must load a backup again, because " + v.doubt)
 	}
 	if keepsRecord(s) {

@@ -37,9 +37,9 @@ var errHasKeys = errors.New("the cluster has keys, and a standby would delete th
 func Follow(ctx context.Context, c Cluster, source Source, o Options) error {
 	s, err := prepare(ctx, c, source, o)
 	for err == nil && s != nil {
-		var h *hold
-		if h, err = takeHold(ctx, c, s, ring.FenceStandby); err == nil {
-			err = newApplier(h, source, o).follow(ctx)
+		var lease *writeLease
+		if lease, err = takeWriteLease(ctx, c, s, ring.FenceStandby); err == nil {
+			err = newApplier(lease, source, o).follow(ctx)
 		}
 		if errors.Is(err, errReplaced) {
 			s, err = awaitTurn(ctx, c, o)
@@ -153,7 +153,7 @@ func awaitTurn(ctx context.Context, c Cluster, o Options) (*kringv1.FenceState, 
 	}
 }
 
-// follow applies the cuts as they come, until ctx ends or the hold is lost.
+// follow applies the cuts as they come, until ctx ends or the write lease is lost.
 func (a *applier) follow(ctx context.Context) error {
 	a.update(func(p *progress) { p.Target = archive.TargetName(a.Target) })
 	a.Say("this cluster is a standby, and follows " + a.Target)

@@ -80,27 +80,27 @@ func promote(ctx context.Context, c Cluster, s *kringv1.FenceState, source Sourc
 			return nil, err
 		}
 	}
-	h, err := takeHold(ctx, c, s, ring.FencePromoting)
+	lease, err := takeWriteLease(ctx, c, s, ring.FencePromoting)
 	for try := 1; errors.Is(err, errReplaced) && try < promotionTries; try++ { // the applier has changed the fence just then
 		if s, err = readState(ctx, c); err == nil {
-			h, err = takeHold(ctx, c, s, ring.FencePromoting)
+			lease, err = takeWriteLease(ctx, c, s, ring.FencePromoting)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	err = newApplier(h, source, o.Options).finish(ctx, o)
+	err = newApplier(lease, source, o.Options).finish(ctx, o)
 	if err == nil {
-		_, err = h.fence(ctx)
+		_, err = lease.fence(ctx)
 	}
 	if err == nil {
-		if s, err = h.leave(ctx, ring.FenceOpen, o.Abandon); err == nil {
+		if s, err = lease.leave(ctx, ring.FenceOpen, o.Abandon); err == nil {
 			return s, nil
 		}
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), handBackWithin)
 	defer cancel()
-	if _, failure := h.leave(last, ring.FenceStandby, false); failure != nil && !errors.Is(failure, errReplaced) {
+	if _, failure := lease.leave(last, ring.FenceStandby, false); failure != nil && !errors.Is(failure, errReplaced) {
 		o.Say(fmt.Sprintf("the applier continues only in %s, because %v", deadAfter, failure))
 	}
 	return nil, err
@@ -155,15 +155,18 @@ func (a *applier) catchUpLast(ctx context.Context, lossless bool) error {
 	for failures, began := 0, time.Now(); ; {
 		problem, err := a.catchUp(ctx)
 		a.noteProblem(problem)
-		switch p := a.look(); {
+		p := a.look()
+		permanent := errors.Is(err, readback.ErrOlder) || errors.As(err, new(*readback.Stop))
+		awaitsProof := lossless && p.GetSourceReadOnly() && !role.StillReadOnly(p, time.Now())
+		switch {
 		case ctx.Err() != nil || errors.Is(err, errReplaced) || errors.Is(err, errWritten):
 			return cmp.Or(context.Cause(ctx), err)
-		case err != nil && failures+1 < promotionTries && !errors.Is(err, readback.ErrOlder) && !errors.As(err, new(*readback.Stop)):
+		case err != nil && failures+1 < promotionTries && !permanent:
 			failures++
 			a.Say(fmt.Sprintf("trying again: %v", err))
 		case err != nil:
 			return fmt.Errorf("%w\nIf that cannot be mended, --abandon promotes the cluster with the keys that it has", err)
-		case !lossless || problem != nil || !p.GetSourceReadOnly() || role.StillReadOnly(p, time.Now()) || time.Since(began) > proofWithin:
+		case !awaitsProof || problem != nil || time.Since(began) > proofWithin:
 			return nil //nolint:nilerr // the keys are those of a cut, and the progress has the problem
 		default:
 			backoff.Pause(ctx, pollEvery)
@@ -188,9 +191,10 @@ func notLossless(p *progress) error {
 func describe(s *kringv1.FenceState, earlier bool) *Promoted {
 	n := s.GetStandby()
 	p := n.GetProgress()
+	mayLackTokens := p.GetTokensStale() || p.GetApplied() == nil || !keepsRecord(s)
 	result := &Promoted{
 		Source: p.GetSource(), Problem: p.GetProblem(), Earlier: earlier, HasTokens: n.GetHasTokens(), Tokens: n.GetTokens(), Clashing: n.GetClashingTokens(),
-		Exact: role.AtCut(n), TokensStale: n.GetHasTokens() && (p.GetTokensStale() || p.GetApplied() == nil || !keepsRecord(s)),
+		Exact: role.AtCut(n), TokensStale: n.GetHasTokens() && mayLackTokens,
 	}
 	if p.GetApplied() != nil {
 		result.Moment, result.SourceReadOnly = time.UnixMilli(p.GetMomentUnixMillis()).UTC(), result.Exact && p.GetSourceReadOnly()

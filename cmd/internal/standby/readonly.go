@@ -28,8 +28,8 @@ type Closed struct {
 }
 
 // Close stops the writes of clients. It returns nil only when every node refuses them, all earlier ones have ended, and each continuous
-// backup has saved them. It waits for those backups for at most patience.
-func Close(ctx context.Context, c Cluster, patience time.Duration) (*Closed, error) {
+// backup has saved them. It waits for those backups for at most timeout.
+func Close(ctx context.Context, c Cluster, timeout time.Duration) (*Closed, error) {
 	s, err := readState(ctx, c)
 	if err != nil {
 		return nil, err
@@ -38,10 +38,10 @@ func Close(ctx context.Context, c Cluster, patience time.Duration) (*Closed, err
 	if err != nil {
 		return nil, err
 	}
-	saved, behind, err := awaitBackups(ctx, c, patience, func(n *kringv1.StreamNote) bool { return n.GetReadOnlyFence() == fenceOf(s).Number })
+	saved, behind, err := awaitBackups(ctx, c, timeout, func(n *kringv1.StreamNote) bool { return n.GetReadOnlyFence() == fenceOf(s).Number })
 	if err == nil && len(behind) > 0 {
 		err = fmt.Errorf("the continuous backup into %s has not saved the last write within %s: start it with this release, or read its log. If "+
-			"it is no longer wanted, run 'kring backup --abandon-stream TARGET'", strings.Join(behind, ", "), patience)
+			"it is no longer wanted, run 'kring backup --abandon-stream TARGET'", strings.Join(behind, ", "), timeout)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%w\nThe cluster is read-only, but a standby may lack its last writes. Run the command again", err)
@@ -69,10 +69,10 @@ func closeFence(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kring
 	return s, down, nil
 }
 
-// awaitBackups waits for at most patience until the notes of all continuous backups are done. It returns the targets of those that are,
+// awaitBackups waits for at most timeout until the notes of all continuous backups are done. It returns the targets of those that are,
 // and of the others.
-func awaitBackups(ctx context.Context, c Cluster, patience time.Duration, done func(*kringv1.StreamNote) bool) (saved, behind []string, _ error) {
-	for end := time.Now().Add(patience); ; saved, behind = nil, nil {
+func awaitBackups(ctx context.Context, c Cluster, timeout time.Duration, done func(*kringv1.StreamNote) bool) (saved, behind []string, _ error) {
+	for end := time.Now().Add(timeout); ; saved, behind = nil, nil {
 		notes, err := c.Note(ctx, new(kringv1.NoteBackupRequest))
 		if err != nil {
 			return nil, nil, err

@@ -116,7 +116,8 @@ func (e *evidence) judge(noted *progress, s *kringv1.FenceState) verdict {
 		}
 	}
 	v.doubt = e.loss(noted, s)
-	if v.doubt == "" && e.record != nil && newest.GetRound() >= v.Round && !v.reachFor(newest) {
+	recordIsCurrent := e.record != nil && newest.GetRound() >= v.Round
+	if v.doubt == "" && recordIsCurrent && !v.reachFor(newest) {
 		v.doubt = "its keys have gone back to another load"
 	}
 	if v.doubt != "" {
@@ -137,7 +138,8 @@ func (e *evidence) loss(noted *progress, s *kringv1.FenceState) string {
 		return "its tokens have gone back in time"
 	}
 	for id, round := range e.record.GetStamps() {
-		if round > 0 && (!e.rooted[id] || len(e.rounds[id]) == 0 || slices.Min(e.rounds[id]) < round) {
+		reachedRound := e.rooted[id] && len(e.rounds[id]) > 0 && slices.Min(e.rounds[id]) >= round
+		if round > 0 && !reachedRound {
 			return fmt.Sprintf("partition %d has gone back in time", id)
 		}
 	}
@@ -150,8 +152,9 @@ func (v *verdict) reachFor(later *progress) bool {
 	if later.GetApplied() == nil || v.Applied == nil {
 		// Only a first load is known by its backup. Later ones may include segments, and delete keys by the positions at their beginning.
 		sameFirst := later.GetLoad().GetFirst() && v.Load.GetFirst()
-		return later.GetLoad() != nil && v.Load != nil && later.GetLoad().GetBackupUnixMillis() == v.Load.GetBackupUnixMillis() &&
-			(sameFirst || later.GetRound() == v.Round)
+		bothLoad := later.GetLoad() != nil && v.Load != nil
+		sameBackup := bothLoad && later.GetLoad().GetBackupUnixMillis() == v.Load.GetBackupUnixMillis()
+		return sameBackup && (sameFirst || later.GetRound() == v.Round)
 	}
 	if furthest := cmp.Or(later.GetApplying(), later.GetApplied()); !proto.Equal(furthest, v.Applied) {
 		v.Applying = furthest

@@ -289,7 +289,7 @@ func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
 		c := &process{site: p.standby}
 		s, err := readState(t.Context(), c)
 		require.NoError(t, err)
-		h, err := takeHold(t.Context(), c, s, ring.FencePromoting)
+		h, err := takeWriteLease(t.Context(), c, s, ring.FencePromoting)
 		require.NoError(t, err)
 		old := h.look()
 		h.update(func(p *progress) { p.Applying = &readback.Place{Segments: 9} })
@@ -309,7 +309,7 @@ func TestApplierOutlastsAKilledPromotion(t *testing.T) {
 		c := &process{site: p.standby}
 		s, err := readState(t.Context(), c)
 		require.NoError(t, err)
-		_, err = takeHold(t.Context(), c, s, ring.FencePromoting)
+		_, err = takeWriteLease(t.Context(), c, s, ring.FencePromoting)
 		require.NoError(t, err)
 		pass(deadAfter)
 		p.requireFollows()

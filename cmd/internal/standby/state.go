@@ -73,10 +73,13 @@ func (a *applier) catchUp(ctx context.Context) (problem, err error) {
 			now = full
 		case errors.Is(err, errRecovered) && !rechecked:
 			now, rechecked, gap = unchecked, true, nil
-		case now == following && gap == nil && (errors.Is(err, readback.ErrGap) || errors.Is(err, errVersions)):
+		case now == following && gap == nil && needsLoad(err):
 			now, gap = loading, err
 		default:
 			return nil, err
 		}
 	}
 }
+
+// needsLoad reports whether err means that the standby can continue only from a backup.
+func needsLoad(err error) bool { return errors.Is(err, readback.ErrGap) || errors.Is(err, errVersions) }

@@ -21,8 +21,8 @@ const reportEvery = 2 * time.Second
 // errChanged means that the answer to a change of the fence was lost, or that restored coordinators have forgotten one that no node knew.
 var errChanged = errors.New("the fence has changed meanwhile")
 
-// hold is the right of this process to write into a standby, and the progress that it has made. It is safe for concurrent use.
-type hold struct {
+// writeLease is the right of this process to write into a standby, and the progress that it has made. It is safe for concurrent use.
+type writeLease struct {
 	cluster Cluster
 	mode    ring.FenceMode
 	holder  uint64
@@ -34,56 +34,56 @@ type hold struct {
 	proven   bool // the writes of all earlier fences have ended
 }
 
-// takeHold replaces the fence of s by one of this process.
-func takeHold(ctx context.Context, c Cluster, s *kringv1.FenceState, mode ring.FenceMode) (_ *hold, err error) {
-	h := &hold{cluster: c, mode: mode, holder: rand.Uint64() | 1}
-	if h.state, err = change(ctx, c, changeTo(s, mode, h.holder)); err != nil {
+// takeWriteLease replaces the fence of s by one of this process.
+func takeWriteLease(ctx context.Context, c Cluster, s *kringv1.FenceState, mode ring.FenceMode) (_ *writeLease, err error) {
+	lease := &writeLease{cluster: c, mode: mode, holder: rand.Uint64() | 1}
+	if lease.state, err = change(ctx, c, changeTo(s, mode, lease.holder)); err != nil {
 		return nil, err
 	}
-	h.progress = cmp.Or(proto.CloneOf(h.state.GetStandby().GetProgress()), new(kringv1.StandbyProgress))
-	return h, nil
+	lease.progress = cmp.Or(proto.CloneOf(lease.state.GetStandby().GetProgress()), new(kringv1.StandbyProgress))
+	return lease, nil
 }
 
 // fence returns the number under which this process may write. No earlier write can be applied after that.
-func (h *hold) fence(ctx context.Context) (uint64, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.spoiled {
-		s, err := change(ctx, h.cluster, changeTo(h.state, h.mode, h.holder))
+func (lease *writeLease) fence(ctx context.Context) (uint64, error) {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	if lease.spoiled {
+		s, err := change(ctx, lease.cluster, changeTo(lease.state, lease.mode, lease.holder))
 		if err != nil {
 			return 0, err
 		}
-		h.state, h.spoiled, h.proven = s, fenceOf(s).Number <= fenceOf(h.state).Number, false
-		if h.spoiled {
+		lease.state, lease.spoiled, lease.proven = s, fenceOf(s).Number <= fenceOf(lease.state).Number, false
+		if lease.spoiled {
 			return 0, errChanged
 		}
 	}
-	number := fenceOf(h.state).Number
-	if !h.proven {
-		if _, err := h.cluster.AwaitFence(ctx, number); err != nil {
+	number := fenceOf(lease.state).Number
+	if !lease.proven {
+		if _, err := lease.cluster.AwaitFence(ctx, number); err != nil {
 			return 0, err
 		}
-		h.proven = true
+		lease.proven = true
 	}
 	return number, nil
 }
 
 // spoil notes that a write has failed. It could still arrive after later writes of its key, so those need a new fence.
-func (h *hold) spoil() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.spoiled = true
+func (lease *writeLease) spoil() {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	lease.spoiled = true
 }
 
 // adopt takes the coordinators' answer to a request under the present fence. It returns an error unless that still holds.
-func (h *hold) adopt(s *kringv1.FenceState) error {
+func (lease *writeLease) adopt(s *kringv1.FenceState) error {
 	f := fenceOf(s)
-	if f.Holder != h.holder || f.Mode != h.mode {
+	if f.Holder != lease.holder || f.Mode != lease.mode {
 		return errReplaced
 	}
-	same := f.Number == fenceOf(h.state).Number
-	h.spoiled = h.spoiled || f.Number < fenceOf(h.state).Number // under that number, writes may be in flight
-	h.state, h.proven = s, h.proven && same
+	same := f.Number == fenceOf(lease.state).Number
+	lease.spoiled = lease.spoiled || f.Number < fenceOf(lease.state).Number // under that number, writes may be in flight
+	lease.state, lease.proven = s, lease.proven && same
 	if !same {
 		return errChanged
 	}
@@ -91,66 +91,66 @@ func (h *hold) adopt(s *kringv1.FenceState) error {
 }
 
 // look returns a copy of the progress.
-func (h *hold) look() *kringv1.StandbyProgress {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return proto.CloneOf(h.progress)
+func (lease *writeLease) look() *kringv1.StandbyProgress {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	return proto.CloneOf(lease.progress)
 }
 
 // known returns the coordinators' last answer, which must not be modified.
-func (h *hold) known() *kringv1.FenceState {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.state
+func (lease *writeLease) known() *kringv1.FenceState {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	return lease.state
 }
 
 // update changes the progress. A later report carries the change.
-func (h *hold) update(change func(*kringv1.StandbyProgress)) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	change(h.progress)
+func (lease *writeLease) update(change func(*kringv1.StandbyProgress)) {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	change(lease.progress)
 }
 
 // report returns when the coordinators have the progress. checked says that it takes account of all recoveries.
-func (h *hold) report(ctx context.Context, checked bool) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.progress.Report++
-	p := proto.CloneOf(h.progress)
-	if !keepsRecord(h.state) {
+func (lease *writeLease) report(ctx context.Context, checked bool) error {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	lease.progress.Report++
+	p := proto.CloneOf(lease.progress)
+	if !keepsRecord(lease.state) {
 		p.TokensStale = false
 	}
-	s, err := h.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{
-		Number: fenceOf(h.state).Number, Progress: p, BeginsLoad: checked,
+	s, err := lease.cluster.NoteStandby(ctx, &kringv1.NoteStandbyRequest{
+		Number: fenceOf(lease.state).Number, Progress: p, BeginsLoad: checked,
 		NewestLevel: ring.NewestLevel,
 	})
 	if err != nil {
 		return err
 	}
-	return h.adopt(s)
+	return lease.adopt(s)
 }
 
 // sendTokens replaces the tokens that came from the source.
-func (h *hold) sendTokens(ctx context.Context, list *kringv1.AccessList) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !keepsRecord(h.state) {
+func (lease *writeLease) sendTokens(ctx context.Context, list *kringv1.AccessList) error {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	if !keepsRecord(lease.state) {
 		list = &kringv1.AccessList{Tokens: list.GetTokens()}
 	}
-	s, err := h.cluster.ChangeFence(ctx, &kringv1.ChangeFenceRequest{Number: fenceOf(h.state).Number, Tokens: list})
+	s, err := lease.cluster.ChangeFence(ctx, &kringv1.ChangeFenceRequest{Number: fenceOf(lease.state).Number, Tokens: list})
 	if err != nil {
 		return err
 	}
-	return h.adopt(s)
+	return lease.adopt(s)
 }
 
-// keepReporting reports regularly until stop is called. The returned context ends with errReplaced if the hold is lost.
-func (h *hold) keepReporting(parent context.Context) (_ context.Context, stop func()) {
+// keepReporting reports regularly until stop is called. The returned context ends with errReplaced if the write lease is lost.
+func (lease *writeLease) keepReporting(parent context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	var running sync.WaitGroup
 	running.Go(func() {
 		for backoff.Pause(ctx, reportEvery) {
-			if err := h.report(ctx, false); errors.Is(err, errReplaced) { // the work meets other errors itself
+			if err := lease.report(ctx, false); errors.Is(err, errReplaced) { // the work meets other errors itself
 				cancel(err)
 			}
 		}
@@ -162,10 +162,10 @@ func (h *hold) keepReporting(parent context.Context) (_ context.Context, stop fu
 }
 
 // leave replaces the fence by one that no process holds.
-func (h *hold) leave(ctx context.Context, mode ring.FenceMode, abandon bool) (*kringv1.FenceState, error) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	req := changeTo(h.state, mode, 0)
+func (lease *writeLease) leave(ctx context.Context, mode ring.FenceMode, abandon bool) (*kringv1.FenceState, error) {
+	lease.mu.Lock()
+	defer lease.mu.Unlock()
+	req := changeTo(lease.state, mode, 0)
 	req.Abandon = abandon
-	return change(ctx, h.cluster, req)
+	return change(ctx, lease.cluster, req)
 }

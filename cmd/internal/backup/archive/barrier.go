@@ -14,7 +14,7 @@ const barrier = `{"format":2,"barrier":"the backups in this target were not take
 
 // setAsideBarriers moves the barriers out of the listing. One that cannot be read stays there, as an unreadable backup.
 func (c *Catalog) setAsideBarriers(ctx context.Context) {
-	for _, moment := range Moments(c.Sizes) {
+	for _, moment := range c.Sizes.Moments() {
 		name := ManifestName(moment)
 		if c.Sizes[name] != int64(len(barrier)) {
 			continue
@@ -28,7 +28,7 @@ func (c *Catalog) setAsideBarriers(ctx context.Context) {
 
 // AdjustBarriers adds or removes the barrier after a backup was added to c.
 func (c *Catalog) AdjustBarriers(ctx context.Context, added time.Time, o Common) {
-	all := Moments(c.Sizes)
+	all := c.Sizes.Moments()
 	if len(all) == 0 || added.After(all[len(all)-1]) {
 		for _, name := range c.Barriers {
 			if err := c.Target.Delete(ctx, name); err != nil && name > ManifestName(added) {

@@ -27,8 +27,8 @@ const (
 	maxTimeouts   = 8           // of files, after which the target as a whole counts as failed
 )
 
-// Info describes a backup.
-type Info struct {
+// Summary describes a backup.
+type Summary struct {
 	Moment    time.Time `json:"moment,omitzero"`
 	State     string    `json:"state"`
 	Kind      string    `json:"kind,omitempty"` // full or incremental
@@ -47,8 +47,9 @@ type Info struct {
 	Err      error     `json:"-"` // of Problem
 }
 
-func (m *Manifest) Info() Info {
-	i := Info{
+// Summary describes the backup, without checking its files.
+func (m *Manifest) Summary() Summary {
+	i := Summary{
 		Moment: m.Moment, State: Complete, Kind: "full", Cluster: m.Cluster, NewBytes: m.NewBytes, Bytes: m.Bytes(),
 		Encrypted: m.Encrypted(), Tokens: m.HasTokens, Manifest: m,
 	}
@@ -63,7 +64,7 @@ func (m *Manifest) Info() Info {
 }
 
 // Judge notes the first problem of a backup. Damage replaces a problem that may pass.
-func (i *Info) Judge(err error) {
+func (i *Summary) Judge(err error) {
 	switch {
 	case err == nil, i.State == Damaged:
 	case errors.Is(err, ErrDamaged):
@@ -73,17 +74,18 @@ func (i *Info) Judge(err error) {
 	}
 }
 
-func (i *Info) order() time.Time {
+func (i *Summary) order() time.Time {
 	if i.Manifest == nil {
 		return i.Moment
 	}
 	return i.Manifest.Rank()
 }
 
-// Patience decides when errors of single files mean that the work must stop. It is safe for concurrent use.
-type Patience struct{ timeouts atomic.Int64 }
+// TimeoutBudget decides when errors of single files mean that the work must stop. It is safe for concurrent use.
+type TimeoutBudget struct{ timeouts atomic.Int64 }
 
-func (p *Patience) Fatal(ctx context.Context, err error) error {
+// Fatal counts err if it is a timeout. It returns an error if ctx has ended or the budget is spent.
+func (p *TimeoutBudget) Fatal(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -96,19 +98,19 @@ func (p *Patience) Fatal(ctx context.Context, err error) error {
 // Catalog is what a target has at one time.
 type Catalog struct {
 	Target   target.Target
-	Sizes    map[string]int64
-	Backups  []*Info  // whose manifests were requested, in the order in which they were taken
-	Barriers []string // see barrier.go; they are not in sizes
+	Sizes    Listing
+	Backups  []*Summary // whose manifests were requested, in the order in which they were taken
+	Barriers []string   // see barrier.go; they are not in sizes
 }
 
 // ReadCatalog lists a target and reads its manifests. If near is not zero and the target has no continuous backup, it reads only those
 // around that time. A continuous backup may have begun at any backup, however many were taken beside it since.
 func ReadCatalog(ctx context.Context, t target.Target, o Common, near time.Time) (*Catalog, error) {
-	sizes, err := t.List(ctx)
+	sizes, err := List(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	if len(Folders(sizes)) > 0 {
+	if len(sizes.Folders()) > 0 {
 		near = time.Time{}
 	}
 	return ReadManifests(ctx, t, o, sizes, near)
@@ -116,17 +118,17 @@ func ReadCatalog(ctx context.Context, t target.Target, o Common, near time.Time)
 
 // ReadManifests reads the manifests of a listing. If near is not zero, it reads only the newest ones, and the newest up to
 // that time. Such a catalog may lack chains. If a clock was wrong, it reads all, because any of them may be the last one.
-func ReadManifests(ctx context.Context, t target.Target, o Common, sizes map[string]int64, near time.Time) (*Catalog, error) {
+func ReadManifests(ctx context.Context, t target.Target, o Common, sizes Listing, near time.Time) (*Catalog, error) {
 	c := &Catalog{Target: t, Sizes: sizes}
 	c.setAsideBarriers(ctx)
-	wanted := Moments(sizes)
-	if !near.IsZero() && !Listed(sizes, MisdatedMarker) {
+	wanted := sizes.Moments()
+	if !near.IsZero() && !sizes.Has(MisdatedMarker) {
 		end := sort.Search(len(wanted), func(i int) bool { return wanted[i].After(near) })
 		wanted = slices.Concat(wanted[max(end-NearManifests, 0):end], wanted[max(len(wanted)-NearManifests, end):])
 	}
-	c.Backups = make([]*Info, len(wanted))
-	var p Patience
-	err := Each(ctx, o.Parallel, len(wanted), func(ctx context.Context, i int) error {
+	c.Backups = make([]*Summary, len(wanted))
+	var p TimeoutBudget
+	err := InParallel(ctx, o.Parallel, len(wanted), func(ctx context.Context, i int) error {
 		info := c.Read(ctx, wanted[i])
 		if !errors.Is(info.Err, fs.ErrNotExist) { // deleted meanwhile
 			c.Backups[i] = info
@@ -136,8 +138,8 @@ func ReadManifests(ctx context.Context, t target.Target, o Common, sizes map[str
 	if err != nil {
 		return nil, err
 	}
-	c.Backups = slices.DeleteFunc(c.Backups, func(i *Info) bool { return i == nil })
-	slices.SortFunc(c.Backups, func(a, b *Info) int { return cmp.Or(a.order().Compare(b.order()), a.Moment.Compare(b.Moment)) })
+	c.Backups = slices.DeleteFunc(c.Backups, func(i *Summary) bool { return i == nil })
+	slices.SortFunc(c.Backups, func(a, b *Summary) int { return cmp.Or(a.order().Compare(b.order()), a.Moment.Compare(b.Moment)) })
 	limit := time.Now()
 	for _, info := range slices.Backward(c.Backups) {
 		info.Misdated = info.Moment.After(limit.Add(ClockSlack))
@@ -148,22 +150,24 @@ func ReadManifests(ctx context.Context, t target.Target, o Common, sizes map[str
 	return c, nil
 }
 
-func (c *Catalog) Read(ctx context.Context, moment time.Time) *Info {
-	info := Info{Moment: moment}
+// Read reads the manifest of a moment, and checks it against the listing. The result has any problem.
+func (c *Catalog) Read(ctx context.Context, moment time.Time) *Summary {
+	info := Summary{Moment: moment}
 	m, err := ReadManifest(ctx, c.Target, ManifestName(moment))
 	if err == nil {
-		info, err = m.Info(), m.CheckListing(c.Sizes)
+		info, err = m.Summary(), m.CheckListing(c.Sizes)
 	}
 	info.Judge(err)
 	return &info
 }
 
+// Uses reports whether a file or a barrier has the name.
 func (c *Catalog) Uses(name string) bool {
-	return Listed(c.Sizes, name) || slices.Contains(c.Barriers, name)
+	return c.Sizes.Has(name) || slices.Contains(c.Barriers, name)
 }
 
 // Last returns the backup that was taken last, in any state; nil: there is none.
-func (c *Catalog) Last() *Info {
+func (c *Catalog) Last() *Summary {
 	if len(c.Backups) == 0 {
 		return nil
 	}

@@ -16,10 +16,10 @@ const MaxPause = 3 * time.Second
 
 // Chain is a backup of a continuous backup, with the segments that continue it.
 type Chain struct {
-	Base *Info
+	Base *Summary
 	Path []Stretch
-	next *Info // the backup at which the path ends; nil: the continuous backup ends here, or continues
-	Live bool  // pruning has not deleted its segments
+	next *Summary // the backup at which the path ends; nil: the continuous backup ends here, or continues
+	Live bool     // pruning has not deleted its segments
 }
 
 // Stretch is a folder, and how many of its segments count; -1: all.
@@ -32,7 +32,7 @@ type Stretch struct {
 // another. Both have exact moments. The one that has branched off first is of the newer process.
 func (c *Catalog) Successors() map[string]Folder {
 	follows := make(map[string]Folder)
-	for _, f := range Folders(c.Sizes) {
+	for _, f := range c.Sizes.Folders() {
 		if other, ok := follows[f.Parent]; !ok || f.After <= other.After {
 			follows[f.Parent] = f
 		}
@@ -42,7 +42,7 @@ func (c *Catalog) Successors() map[string]Folder {
 
 // Chains returns the chains in the order in which their backups were taken.
 func (c *Catalog) Chains() (all []Chain) {
-	follows, begins, live := c.Successors(), make(map[string]*Info), LiveFolders(c.Sizes)
+	follows, begins, live := c.Successors(), make(map[string]*Summary), c.Sizes.LiveFolders()
 	for _, info := range c.Backups {
 		if info.Manifest != nil && info.Manifest.Folder != "" {
 			begins[info.Manifest.Folder], all = info, append(all, Chain{Base: info, Live: live[info.Manifest.Folder]})
@@ -70,7 +70,7 @@ func (c *Catalog) LastChain() (Chain, bool) {
 		return Chain{}, false
 	}
 	last := all[len(all)-1]
-	return last, !slices.ContainsFunc(c.Backups[slices.Index(c.Backups, last.Base):], func(i *Info) bool {
+	return last, !slices.ContainsFunc(c.Backups[slices.Index(c.Backups, last.Base):], func(i *Summary) bool {
 		return i.Manifest != nil && i.Cluster != last.Base.Cluster
 	})
 }
@@ -93,7 +93,7 @@ func (c *Catalog) Segments(ctx context.Context, ch Chain) iter.Seq2[SegmentName,
 	}
 }
 
-// YieldSegments is segments for one stretch, without its first ones. It returns false if the caller must end.
+// YieldSegments is Segments for one stretch, of which it skips the first ones. It returns false if the caller must end.
 func (c *Catalog) YieldSegments(ctx context.Context, s Stretch, skip int, yield func(SegmentName, error) bool) bool {
 	names, err := c.listFolderAfter(ctx, s, skip)
 	if err != nil {
@@ -106,7 +106,7 @@ func (c *Catalog) YieldSegments(ctx context.Context, s Stretch, skip int, yield 
 		if n.Number != next && !yield(SegmentName{}, missing()) {
 			return false
 		}
-		if Listed(c.Sizes, n.DamageMarker()) && !yield(SegmentName{}, Damagef(n.String(), "an earlier check has marked it")) {
+		if c.Sizes.Has(n.DamageMarker()) && !yield(SegmentName{}, Damagef(n.String(), "an earlier check has marked it")) {
 			return false
 		}
 		if !yield(n, nil) {

@@ -7,7 +7,8 @@ import (
 	"sync/atomic"
 )
 
-func (i *Info) Files() []File {
+// Files returns the data files of the backup; nil: its manifest could not be read.
+func (i *Summary) Files() []File {
 	if i.Manifest == nil {
 		return nil
 	}
@@ -18,9 +19,9 @@ func (i *Info) Files() []File {
 // that has one.
 func (c *Catalog) ReadFiles(ctx context.Context, o Common, files []File) (map[File]error, error) {
 	found := make([]error, len(files))
-	var p Patience
+	var p TimeoutBudget
 	var done atomic.Int64
-	err := Each(ctx, o.Parallel, len(files), func(ctx context.Context, i int) error {
+	err := InParallel(ctx, o.Parallel, len(files), func(ctx context.Context, i int) error {
 		f := files[i]
 		err := SecondLook(func() error {
 			b, err := c.Target.Get(ctx, f.Name, 0, f.Bytes)
@@ -31,7 +32,7 @@ func (c *Catalog) ReadFiles(ctx context.Context, o Common, files []File) (map[Fi
 		})
 		if errors.Is(err, fs.ErrNotExist) {
 			err = Damagef(f.Name, "it is missing")
-		} else if knownDamage(c.Sizes, f.Name) == nil {
+		} else if c.Sizes.knownDamage(f.Name) == nil {
 			MarkDamage(ctx, c.Target, o, err)
 		}
 		found[i] = err

@@ -41,6 +41,7 @@ func NoteOnce(ctx context.Context, c Cluster, req *kringv1.NoteBackupRequest) fu
 // Starts are the processes of the nodes at one time; empty: not known.
 type Starts []string
 
+// AskStarts returns the processes of the nodes. It only prints an error, because a backup needs no coordinators.
 func AskStarts(ctx context.Context, c Cluster, o Common) Starts {
 	limited, cancel := context.WithTimeout(ctx, NoteTimeout)
 	defer cancel()
@@ -68,8 +69,8 @@ type Common struct {
 	SecretKeys crypt.SecretKeys // to read the keys of an encrypted backup
 }
 
-// Each calls do for 0 to count-1, beginning the calls in order, with at most parallel at a time. It stops at an error.
-func Each(ctx context.Context, parallel, count int, do func(ctx context.Context, i int) error) error {
+// InParallel calls do for 0 to count-1, beginning the calls in order, with at most parallel at a time. It stops at an error.
+func InParallel(ctx context.Context, parallel, count int, do func(ctx context.Context, i int) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	var next atomic.Int64
 	for range min(parallel, count) {

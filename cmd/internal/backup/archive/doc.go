@@ -2,8 +2,23 @@
 //
 // # Moments
 //
-// The catalog alone decides which moments a target has (chain.go). A chain is a backup and its segments. A span is the time for
-// which one cut of a chain is valid. Periods, restores, changes, retention and the target's owner all derive from these.
+// The catalog alone decides which moments a target has (chain.go). Restores, changes, retention and the target's owner
+// all derive from its chains. In this chain, the writer restarted after segment 3, and continued in a second folder:
+//
+//		          |-- Stretch: folder A --|-- Stretch: folder B --|
+//		backup ----- 1 ------ 2 ------ 3 ----- 1 -------- 2 ---------  next backup
+//		             ^        |- span -|       ^
+//		            Cut                      Point
+//		|------------------------- Chain -------------------------|
+//
+//	  - A [Chain] is a backup and the segments that continue it.
+//	  - A [Stretch] is the part of a chain that lies in one folder.
+//	  - A [Cut] has the position of each partition's log after a backup or a segment.
+//	  - A span is the time for which the keys had the state of one cut.
+//	  - A [Point] is a moment that can be restored, with the backup and the last segment that the restore reads.
+//
+// Package readback adds the terms of readers. A Period joins spans that have no gap between them. A Place lies after
+// one segment, a Reading says at which Place a reader's keys are, and an End why the reader can get no further.
 //
 // # Files
 //
@@ -14,7 +29,7 @@
 //	writer             a random name of the run that may write; a newer run takes over
 //	streamer           the same for a continuous backup
 //	stream/FOLDER/NUMBER-AFTER-MOMENT  a segment (segment.go); FOLDER has a marker (folder.go)
-//	idle/until         until when an idle cluster has had the state of the last segment (pulse.go)
+//	idle/until         until when an idle cluster has had the state of the last segment (idle_marker.go)
 //
 // Stored names call a continuous backup a stream, as released versions do.
 //

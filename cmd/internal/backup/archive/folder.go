@@ -29,12 +29,13 @@ var (
 type Folder struct {
 	ID     string // sorts by time
 	Parent string // the folder that it continues; NoFolder: only a backup leads to it
-	After  int    // how many segments of parent count; its writer may have added more before it noticed its successor
+	After  int    // how many segments of Parent count; its writer may have added more before it noticed its successor
 }
 
 // lastFolderMillis makes the IDs of one process rise, also within a millisecond.
 var lastFolderMillis atomic.Int64
 
+// NewFolderID returns a unique ID that sorts after the earlier ones of this process.
 func NewFolderID() string {
 	for {
 		last := lastFolderMillis.Load()
@@ -53,12 +54,14 @@ func (f Folder) Began() time.Time {
 	return TimeOf(millis)
 }
 
+// FolderPath returns where the segments of a folder are.
 func FolderPath(id string) string { return "stream/" + id }
 
+// Marker returns the name of the file that announces the folder.
 func (f Folder) Marker() string { return fmt.Sprintf("stream-%s-%s-%d", f.ID, f.Parent, f.After) }
 
 // Folders returns the folders that have a marker in a listing, oldest first.
-func Folders(sizes map[string]int64) (all []Folder) {
+func (sizes Listing) Folders() (all []Folder) {
 	for name := range sizes {
 		if m := folderMarker.FindStringSubmatch(name); m != nil {
 			if after, err := strconv.Atoi(m[3]); err == nil {
@@ -98,9 +101,9 @@ func (c *Catalog) listFolderAfter(ctx context.Context, s Stretch, skip int) (nam
 
 // LiveFolders returns the folders of a listing that pruning has not deleted. If a continuous backup was killed just after the backup that
 // begins a period, the folder of that backup has no marker and no segments. Only its successor names it then.
-func LiveFolders(sizes map[string]int64) map[string]bool {
+func (sizes Listing) LiveFolders() map[string]bool {
 	live := make(map[string]bool)
-	for _, f := range Folders(sizes) {
+	for _, f := range sizes.Folders() {
 		live[f.ID], live[f.Parent] = true, live[f.Parent] || f.After == 0
 	}
 	return live

@@ -21,7 +21,7 @@ var errWrongClock = errors.New("a clock was wrong")
 type Point struct {
 	Moment time.Time
 	Backup time.Time   // the moment of the backup with which the restore begins
-	Chain  Chain       // of that backup, if last is set
+	Chain  Chain       // of that backup, if Last is set
 	Last   SegmentName // of those that follow the backup; zero: none
 }
 
@@ -118,7 +118,7 @@ func (c *Catalog) find(ctx context.Context, ch Chain, at time.Time) (found findi
 // choose returns the moment of the newest backup that is not after at. A zero at means the one that was taken last. The
 // catalog must have been read near at.
 func (c *Catalog) choose(at time.Time, o Common) (time.Time, error) {
-	all := Moments(c.Sizes)
+	all := c.Sizes.Moments()
 	switch ahead := time.Until(at); {
 	case c.Last() == nil:
 		return at, fmt.Errorf("%s has no complete backup", c.Target)
@@ -142,7 +142,7 @@ func (c *Catalog) choose(at time.Time, o Common) (time.Time, error) {
 		return at, fmt.Errorf("%w: the backup of %s was taken after that of %s. Give the exact moment of one in --at",
 			errWrongClock, Stamp(takenLast), Stamp(datedLast))
 	}
-	if i := slices.IndexFunc(c.Backups, func(i *Info) bool { return i.Misdated && i.Moment.After(at) }); i >= 0 {
+	if i := slices.IndexFunc(c.Backups, func(i *Summary) bool { return i.Misdated && i.Moment.After(at) }); i >= 0 {
 		o.Say(fmt.Sprintf("the date of the backup of %s may be wrong. --at selects it only by that exact moment", Stamp(c.Backups[i].Moment)))
 	}
 	return takenLast, nil

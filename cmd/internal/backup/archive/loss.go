@@ -66,7 +66,7 @@ func (l Loss) Advice(location string) string {
 func ReleaseMarker(before time.Time) string { return fmt.Sprint(ReleasedPrefix, before.UnixMilli()) }
 
 // Released returns the released moments of a listing in Unix milliseconds, oldest first.
-func Released(sizes map[string]int64) (all []int64) {
+func (sizes Listing) Released() (all []int64) {
 	for name := range sizes {
 		millis, err := strconv.ParseInt(strings.TrimPrefix(name, ReleasedPrefix), 10, 64)
 		if err == nil && name == ReleaseMarker(TimeOf(millis)) {
@@ -78,13 +78,13 @@ func Released(sizes map[string]int64) (all []int64) {
 }
 
 // ReleasedSince reports whether a listing has the marker of a release for a moment from since on.
-func ReleasedSince(sizes map[string]int64, since time.Time) bool {
-	return slices.ContainsFunc(Released(sizes), func(millis int64) bool { return millis >= since.UnixMilli() })
+func (sizes Listing) ReleasedSince(since time.Time) bool {
+	return slices.ContainsFunc(sizes.Released(), func(millis int64) bool { return millis >= since.UnixMilli() })
 }
 
 // Held returns the losses that a listing has no marker of a release for.
-func Held(losses []Loss, sizes map[string]int64) []Loss {
-	return slices.DeleteFunc(append([]Loss{}, losses...), func(l Loss) bool { return Listed(sizes, ReleaseMarker(l.Before)) })
+func (sizes Listing) Held(losses []Loss) []Loss {
+	return slices.DeleteFunc(append([]Loss{}, losses...), func(l Loss) bool { return sizes.Has(ReleaseMarker(l.Before)) })
 }
 
 // Held returns the losses that no operator has released, oldest first. Older releases do not repeat them, and many of their backups hide
@@ -96,11 +96,11 @@ func (c *Catalog) Held() []Loss {
 			all = append(slices.DeleteFunc(all, func(l Loss) bool { return l.Source != 0 || m.records(l) }), m.Losses...)
 		}
 	}
-	return Held(all, c.Sizes)
+	return c.Sizes.Held(all)
 }
 
 // RecordOf returns the newest backup that records a loss; nil: none does.
-func (c *Catalog) RecordOf(l Loss) *Info {
+func (c *Catalog) RecordOf(l Loss) *Summary {
 	for _, info := range slices.Backward(c.Backups) {
 		if info.Manifest != nil && info.Manifest.records(l) {
 			return info

@@ -36,6 +36,7 @@ type damage struct{ file, how string }
 func (d *damage) Error() string { return d.file + " is damaged: " + d.how }
 func (d *damage) Unwrap() error { return ErrDamaged }
 
+// Damagef returns an error about the named file that wraps ErrDamaged.
 func Damagef(name, how string, args ...any) error { return &damage{name, fmt.Sprintf(how, args...)} }
 
 // Stamp returns a moment as users read and write it.
@@ -72,10 +73,13 @@ func StateOf(cut time.Time, source int64) time.Time {
 	return cut
 }
 
+// Encrypted reports whether reading the keys needs a secret key.
 func (m *Manifest) Encrypted() bool { return len(m.PublicKeys) > 0 }
 
+// Rank returns the time by which backups sort in the order in which they were taken, even if a clock was wrong.
 func (m *Manifest) Rank() time.Time { return Latest(m.Moment, m.Order) }
 
+// Latest returns the later of two times.
 func Latest(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
@@ -101,6 +105,7 @@ type File struct {
 	IndexSHA256 string `json:"index_sha256"`
 }
 
+// Bytes returns the size of all data files that the backup needs, including those of earlier backups.
 func (m *Manifest) Bytes() (n int64) {
 	for _, f := range m.Files {
 		n += f.Bytes
@@ -116,6 +121,7 @@ func (m *Manifest) Floors() (sum uint64) {
 	return sum
 }
 
+// HighestVersion returns the highest sequence number of any partition.
 func (m *Manifest) HighestVersion() (v uint64) {
 	for _, p := range m.Partitions {
 		v = max(v, p.Seq)
@@ -124,7 +130,7 @@ func (m *Manifest) HighestVersion() (v uint64) {
 }
 
 // CheckListing returns ErrDamaged unless a listing has every file with its size, and none is known to be damaged.
-func (m *Manifest) CheckListing(sizes map[string]int64) error {
+func (m *Manifest) CheckListing(sizes Listing) error {
 	for _, f := range m.Files {
 		switch size, ok := sizes[f.Name]; {
 		case !ok:
@@ -134,11 +140,11 @@ func (m *Manifest) CheckListing(sizes map[string]int64) error {
 		case size != f.Bytes:
 			return Damagef(f.Name, "it has %d bytes instead of %d", size, f.Bytes)
 		}
-		if err := knownDamage(sizes, f.Name); err != nil {
+		if err := sizes.knownDamage(f.Name); err != nil {
 			return err
 		}
 	}
-	return knownDamage(sizes, ManifestName(m.Moment))
+	return sizes.knownDamage(ManifestName(m.Moment))
 }
 
 // envelope is the file of a manifest.
@@ -148,11 +154,13 @@ type envelope struct {
 	Backup json.RawMessage `json:"backup"`
 }
 
+// Checksum returns the SHA-256 of b in hexadecimal.
 func Checksum(b []byte) string {
 	sum := sha256.Sum256(b)
 	return hex.EncodeToString(sum[:])
 }
 
+// Encode returns the manifest as it is stored, with its format and checksum.
 func (m *Manifest) Encode() ([]byte, error) {
 	body, err := json.Marshal(m)
 	if err != nil {
@@ -165,6 +173,7 @@ func (m *Manifest) Encode() ([]byte, error) {
 	return json.Marshal(envelope{Format: format, SHA256: Checksum(body), Backup: body})
 }
 
+// ReadManifest reads and decodes the named manifest.
 func ReadManifest(ctx context.Context, t target.Target, name string) (*Manifest, error) {
 	b, err := t.Get(ctx, name, 0, maxManifestBytes)
 	if err != nil {
@@ -173,6 +182,7 @@ func ReadManifest(ctx context.Context, t target.Target, name string) (*Manifest,
 	return DecodeManifest(name, b)
 }
 
+// DecodeManifest reverses Encode. Its error wraps ErrDamaged, unless the format is too new.
 func DecodeManifest(name string, b []byte) (*Manifest, error) {
 	var e envelope
 	switch err := json.Unmarshal(b, &e); {
@@ -187,9 +197,11 @@ func DecodeManifest(name string, b []byte) (*Manifest, error) {
 	if err := json.Unmarshal(e.Backup, m); err != nil {
 		return nil, Damagef(name, "%v", err)
 	}
-	if len(m.Partitions) == 0 || len(m.Partitions) > ring.MaxPartitions || slices.ContainsFunc(m.Files, func(f File) bool {
-		return !DataName.MatchString(f.Name) || f.IndexBytes <= 0 || f.IndexBytes > f.Bytes || f.Bytes > MaxFileBytes
-	}) {
+	malformed := func(f File) bool {
+		indexFits := f.IndexBytes > 0 && f.IndexBytes <= f.Bytes
+		return !DataName.MatchString(f.Name) || !indexFits || f.Bytes > MaxFileBytes
+	}
+	if len(m.Partitions) == 0 || len(m.Partitions) > ring.MaxPartitions || slices.ContainsFunc(m.Files, malformed) {
 		return nil, Damagef(name, "its partitions or files are out of range")
 	}
 	if m.Folder != "" && !folderID.MatchString(m.Folder) {
@@ -204,10 +216,11 @@ func DecodeManifest(name string, b []byte) (*Manifest, error) {
 	return m, nil
 }
 
+// ManifestName returns the file name of the backup of a moment.
 func ManifestName(moment time.Time) string { return moment.UTC().Format(manifestLayout) }
 
 // Moments returns the moments of the manifests in a listing, oldest first.
-func Moments(sizes map[string]int64) (all []time.Time) {
+func (sizes Listing) Moments() (all []time.Time) {
 	for name := range sizes {
 		if t, err := time.Parse(manifestLayout, name); err == nil && ManifestName(t) == name {
 			all = append(all, t)
@@ -217,4 +230,5 @@ func Moments(sizes map[string]int64) (all []time.Time) {
 	return all
 }
 
+// TimeOf converts Unix milliseconds to UTC.
 func TimeOf(millis int64) time.Time { return time.UnixMilli(millis).UTC() }

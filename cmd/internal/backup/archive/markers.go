@@ -38,15 +38,11 @@ const (
 	pinLasts = 7 * 24 * time.Hour
 )
 
-func Listed(sizes map[string]int64, name string) bool {
-	_, ok := sizes[name]
-	return ok
-}
-
+// ShortHash returns eight hexadecimal digits that stand for text in a file name.
 func ShortHash(text string) string { return Checksum([]byte(text))[:8] }
 
-func knownDamage(sizes map[string]int64, name string) error {
-	if Listed(sizes, DamagedPrefix+name) {
+func (sizes Listing) knownDamage(name string) error {
+	if sizes.Has(DamagedPrefix + name) {
 		return Damagef(name, "an earlier check has marked it")
 	}
 	return nil
@@ -79,11 +75,14 @@ type Pin struct {
 	Cluster, Keys string
 }
 
+// Name returns the name of the pin's file.
 func (p Pin) Name() string { return fmt.Sprintf(pinLayout, p.Moment, p.Since, p.Cluster, p.Keys) }
 
+// Expired reports whether the pin no longer protects its backup. A date far in the future also counts as expired.
 func (p Pin) Expired() bool { return time.Since(time.UnixMilli(p.Since)).Abs() > pinLasts }
 
-func Pins(sizes map[string]int64) (all []Pin) {
+// Pins returns all pins, including expired ones, in no order.
+func (sizes Listing) Pins() (all []Pin) {
 	for name := range sizes {
 		var p Pin
 		if _, err := fmt.Sscanf(name, pinLayout, &p.Moment, &p.Since, &p.Cluster, &p.Keys); err == nil && p.Name() == name {

@@ -10,7 +10,7 @@ import (
 )
 
 // Owner returns the last backup that says whose target this is; nil: there is none.
-func (c *Catalog) Owner() (*Info, error) {
+func (c *Catalog) Owner() (*Summary, error) {
 	for _, info := range slices.Backward(c.Backups) {
 		switch {
 		case info.Manifest != nil:

@@ -45,7 +45,9 @@ type Page struct {
 
 // MayHave reports whether the page may have keys with a prefix.
 func (p *Page) MayHave(prefix []byte) bool {
-	return p.Records > 0 && bytes.Compare(p.Last, prefix) >= 0 && (bytes.Compare(p.First, prefix) < 0 || bytes.HasPrefix(p.First, prefix))
+	endsBefore := bytes.Compare(p.Last, prefix) < 0
+	beginsAfter := bytes.Compare(p.First, prefix) >= 0 && !bytes.HasPrefix(p.First, prefix)
+	return p.Records > 0 && !endsBefore && !beginsAfter
 }
 
 var (
@@ -56,6 +58,7 @@ var (
 	decoder = sync.OnceValues(func() (*zstd.Decoder, error) { return zstd.NewReader(nil, zstd.WithDecoderMaxMemory(MaxFileBytes)) })
 )
 
+// Compress returns b as one Zstandard frame.
 func Compress(b []byte) ([]byte, error) {
 	e, err := encoder()
 	if err != nil {
@@ -64,6 +67,7 @@ func Compress(b []byte) ([]byte, error) {
 	return e.EncodeAll(b, nil), nil
 }
 
+// Decompress reverses Compress for some bytes of the named file.
 func Decompress(name string, b []byte) ([]byte, error) {
 	d, err := decoder()
 	if err != nil {
@@ -84,7 +88,7 @@ func Pack(b []byte, keys crypt.PublicKeys) ([]byte, error) {
 	return keys.Encrypt(b)
 }
 
-// Unpacker reverses pack for some bytes of the named file.
+// Unpacker reverses Pack for some bytes of the named file.
 type Unpacker func(name string, b []byte) ([]byte, error)
 
 // Unpacker returns the unpacker of a backup. Without a key that fits, it returns crypt.ErrWrongKey.
@@ -130,7 +134,8 @@ func DecodeIndex(f File, b []byte, partitions int, unpack Unpacker) ([]Page, err
 	offset := int64(0)
 	for i := range pages {
 		p := &pages[i]
-		if p.Bytes < 0 || p.Bytes > f.Bytes-f.IndexBytes-offset || p.Partition >= uint32(partitions) || p.Records > maxPageRecords {
+		fitsFile := p.Bytes >= 0 && p.Bytes <= f.Bytes-f.IndexBytes-offset
+		if !fitsFile || p.Partition >= uint32(partitions) || p.Records > maxPageRecords {
 			return nil, Damagef(f.Name, "page %d is out of range", i)
 		}
 		p.File, p.Offset, offset = f.Name, offset, offset+p.Bytes
@@ -138,8 +143,8 @@ func DecodeIndex(f File, b []byte, partitions int, unpack Unpacker) ([]Page, err
 	return pages, nil
 }
 
-// Detach returns a copy of a record that shares no memory with its page. CloneVT would share the strings of the attributes.
-func Detach(r *record) (*record, error) {
+// CloneRecord returns a copy of a record that shares no memory with its page. CloneVT would share the strings of the attributes.
+func CloneRecord(r *record) (*record, error) {
 	b, err := r.MarshalVT()
 	if err != nil {
 		return nil, err
@@ -163,7 +168,8 @@ func (p *Page) Decode(b []byte, unpack Unpacker) ([]record, error) {
 		number, kind, tag := protowire.ConsumeTag(b)
 		encoded, n := protowire.ConsumeBytes(b[max(tag, 0):])
 		r := &records[i]
-		if number != 1 || kind != protowire.BytesType || n < 0 || r.UnmarshalVTUnsafe(encoded) != nil || bytes.Compare(r.Key, last) <= 0 {
+		isRecord := number == 1 && kind == protowire.BytesType && n >= 0
+		if !isRecord || r.UnmarshalVTUnsafe(encoded) != nil || bytes.Compare(r.Key, last) <= 0 {
 			return nil, Damagef(p.File, "record %d of the page at byte %d is malformed", i, p.Offset)
 		}
 		b, last = b[tag+n:], r.Key

@@ -37,6 +37,7 @@ func (p *Position) DecodedMark() *kringv1.BackupMark {
 	return mark
 }
 
+// AdoptMark takes the epoch and the mark of a page, so that the next page can prove that it continues this one.
 func (p *Position) AdoptMark(resp *kringv1.ReadPageResponse) (err error) {
 	p.Epoch = resp.GetPosition().GetEpoch()
 	p.Mark, err = resp.GetMark().MarshalVT()

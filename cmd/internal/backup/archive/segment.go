@@ -48,12 +48,15 @@ func (n SegmentName) file() string {
 
 func (n SegmentName) String() string { return FolderPath(n.Folder) + "/" + n.file() }
 
+// DamageMarker returns the name of the file that marks the segment as damaged.
 func (n SegmentName) DamageMarker() string {
 	return fmt.Sprintf("%s%s-%d", DamagedSegmentPrefix, n.Folder, n.Number)
 }
 
+// HasAllPositions reports whether the header also has the positions of partitions that the segment does not change.
 func (n SegmentName) HasAllPositions() bool { return n.Number%AllPositionsEvery == 1 }
 
+// ParseSegmentName parses the name of a file in a folder. It returns false unless that is a segment.
 func ParseSegmentName(folder, file string) (SegmentName, bool) {
 	n := SegmentName{Folder: folder, Partial: strings.HasSuffix(file, partialSuffix)}
 	_, err := fmt.Sscanf(file, "%d-%d-%d", &n.Number, &n.After, &n.Moment)
@@ -95,6 +98,7 @@ func EncodePages(pages []*kringv1.LogPage, keys crypt.PublicKeys) ([]byte, error
 	return Pack(body, keys)
 }
 
+// EncodeSegment returns a segment as it is stored. body is a result of EncodePages.
 func EncodeSegment(h SegmentHeader, body []byte) ([]byte, error) {
 	header, err := json.Marshal(h)
 	if err != nil {
@@ -106,6 +110,7 @@ func EncodeSegment(h SegmentHeader, body []byte) ([]byte, error) {
 	return SealSegment(append(append(binary.AppendUvarint(nil, uint64(len(header))), header...), body...)), nil
 }
 
+// SealSegment puts the magic bytes and the checksum before the rest of a segment.
 func SealSegment(rest []byte) []byte {
 	sum := sha256.Sum256(rest)
 	return bytes.Join([][]byte{[]byte(segmentMagic), sum[:], rest}, nil)
@@ -123,6 +128,7 @@ func ReadSegment(ctx context.Context, t target.Target, n SegmentName, partitions
 	return s, err
 }
 
+// GetSegment reads some bytes of a segment without checking them. A missing segment counts as damaged.
 func GetSegment(ctx context.Context, t target.Target, n SegmentName, offset, length int64) ([]byte, error) {
 	b, err := t.Get(ctx, n.String(), offset, length)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -131,6 +137,7 @@ func GetSegment(ctx context.Context, t target.Target, n SegmentName, offset, len
 	return b, err
 }
 
+// DecodeSegment reverses EncodeSegment, and checks that the segment was written under this name.
 func DecodeSegment(name string, b []byte, partitions int) (*Segment, error) {
 	b, ok := bytes.CutPrefix(b, []byte(segmentMagic))
 	if !ok || len(b) < sha256.Size {

@@ -18,6 +18,7 @@ var (
 	Checkpoints      = Series{"unfinished", ".json"}
 )
 
+// Name returns the name of a file of the series. The first one has the number 0.
 func (s Series) Name(number int) string {
 	if number == 0 {
 		return s.stem + s.extension
@@ -33,13 +34,14 @@ func (s Series) number(name string) (int, bool) {
 	return n, name == s.Name(n)
 }
 
+// Has reports whether the named file belongs to the series.
 func (s Series) Has(name string) bool {
 	_, ok := s.number(name)
 	return ok
 }
 
 // Newest returns the file of the series that counts in a listing.
-func (s Series) Newest(sizes map[string]int64) Slot {
+func (s Series) Newest(sizes Listing) Slot {
 	newest := Slot{Series: s}
 	for name := range sizes {
 		if n, ok := s.number(name); ok {
@@ -57,8 +59,10 @@ type Slot struct {
 	Immutable bool // the target has refused an overwrite
 }
 
+// File returns the present name of the file.
 func (s *Slot) File() string { return s.Name(s.At) }
 
+// Put overwrites the file. If the target refuses that, it writes the next file of the series.
 func (s *Slot) Put(ctx context.Context, t target.Target, data []byte) error {
 	if !s.Immutable {
 		err := t.Put(ctx, s.File(), data)

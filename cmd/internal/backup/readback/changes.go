@@ -104,6 +104,6 @@ func (o *ChangesOptions) visitPages(n archive.SegmentName, pages []archive.LogPa
 // each change of a page also changes the collection's key.
 func (o *ChangesOptions) selects(key []byte) bool {
 	own := func(key []byte) bool { return string(key) >= ownkeys.First && string(key) < ownkeys.End }
-	return bytes.HasPrefix(key, o.Prefix) && own(key) == own(o.Prefix) && tree.HiddenPrefixOf(key) == "" &&
-		(!o.Exact || len(key) == len(o.Prefix))
+	matches := bytes.HasPrefix(key, o.Prefix) && (!o.Exact || len(key) == len(o.Prefix))
+	return matches && own(key) == own(o.Prefix) && tree.HiddenPrefixOf(key) == ""
 }

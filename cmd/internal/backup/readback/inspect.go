@@ -14,7 +14,7 @@ import (
 
 // List describes the backups in a target, in the order in which they were taken. It checks the manifests, and the sizes
 // of the other files.
-func List(ctx context.Context, t target.Target, o archive.Common) ([]archive.Info, error) {
+func List(ctx context.Context, t target.Target, o archive.Common) ([]archive.Summary, error) {
 	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err
@@ -22,8 +22,8 @@ func List(ctx context.Context, t target.Target, o archive.Common) ([]archive.Inf
 	return describe(ctx, c, o), nil
 }
 
-func describe(ctx context.Context, c *archive.Catalog, o archive.Common) []archive.Info {
-	infos := make([]archive.Info, 0, len(c.Backups)+1)
+func describe(ctx context.Context, c *archive.Catalog, o archive.Common) []archive.Summary {
+	infos := make([]archive.Summary, 0, len(c.Backups)+1)
 	for _, info := range c.Backups {
 		infos = append(infos, *info)
 	}
@@ -32,14 +32,14 @@ func describe(ctx context.Context, c *archive.Catalog, o archive.Common) []archi
 	case err != nil:
 		o.Say(fmt.Sprintf("there may also be an unfinished backup: %v", err))
 	case m != nil:
-		infos = append(infos, m.Info())
+		infos = append(infos, m.Summary())
 	}
 	return infos
 }
 
 // Verify is List, and also checks every byte of the data files. Then it reads the newest complete backup as a restore
 // does, and counts its keys. It marks damaged files in the target, and removes the marks of files that are intact again.
-func Verify(ctx context.Context, t target.Target, o archive.Common) ([]archive.Info, error) {
+func Verify(ctx context.Context, t target.Target, o archive.Common) ([]archive.Summary, error) {
 	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err
@@ -57,11 +57,11 @@ func Verify(ctx context.Context, t target.Target, o archive.Common) ([]archive.I
 		break
 	}
 	// A missing file is no problem if its backup was pruned meanwhile.
-	now, err := t.List(ctx)
+	now, err := archive.List(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	c.Backups = slices.DeleteFunc(c.Backups, func(i *archive.Info) bool { return !archive.Listed(now, archive.ManifestName(i.Moment)) })
+	c.Backups = slices.DeleteFunc(c.Backups, func(i *archive.Summary) bool { return !now.Has(archive.ManifestName(i.Moment)) })
 	return describe(ctx, c, o), nil
 }
 
@@ -83,7 +83,7 @@ func verifyFiles(ctx context.Context, c *archive.Catalog, o archive.Common) erro
 		return err
 	}
 	for _, f := range files {
-		if marker := archive.DamagedPrefix + f.Name; problems[f] == nil && archive.Listed(c.Sizes, marker) {
+		if marker := archive.DamagedPrefix + f.Name; problems[f] == nil && c.Sizes.Has(marker) {
 			if err := c.Target.Delete(ctx, marker); err != nil {
 				o.Say(fmt.Sprintf("%s is intact again, but other commands still refuse it: %v", f.Name, err))
 			}
@@ -100,7 +100,7 @@ func verifyFiles(ctx context.Context, c *archive.Catalog, o archive.Common) erro
 }
 
 // countKeys sets Keys or a problem. It returns an error only if ctx has ended.
-func countKeys(ctx context.Context, i *archive.Info, t target.Target, o archive.Common) error {
+func countKeys(ctx context.Context, i *archive.Summary, t target.Target, o archive.Common) error {
 	if i.Encrypted && o.SecretKeys.Empty() {
 		o.Say("all checksums are checked. To also decrypt the newest backup and count its keys, give --decrypt-with")
 		return nil

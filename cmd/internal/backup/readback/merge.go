@@ -103,7 +103,7 @@ func (r *reader) changes(ctx context.Context, pages []*archive.Page, large map[*
 			if len(rec.Value) >= LargeValue {
 				large[kept] = p
 			} else {
-				kept, err = archive.Detach(rec) // without the copy, one record would keep its whole page in memory
+				kept, err = archive.CloneRecord(rec) // without the copy, one record would keep its whole page in memory
 			}
 			last[string(rec.Key)] = kept
 			return err

@@ -28,7 +28,7 @@ type Period struct {
 // verify, it also reads every segment, and renews the marks of damaged ones.
 func Periods(ctx context.Context, t target.Target, o archive.Common, verify bool) ([]Period, error) {
 	all := []Period{}
-	if sizes, err := t.List(ctx); err != nil || len(archive.Folders(sizes)) == 0 {
+	if sizes, err := archive.List(ctx, t); err != nil || len(sizes.Folders()) == 0 {
 		return all, err
 	}
 	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
@@ -39,9 +39,9 @@ func Periods(ctx context.Context, t target.Target, o archive.Common, verify bool
 	if verify { // it reads the segments of one backup in parallel
 		parallel = 1
 	}
-	parts, p := make([][]Period, len(chains)), new(archive.Patience)
+	parts, p := make([][]Period, len(chains)), new(archive.TimeoutBudget)
 	var done atomic.Int64
-	err = archive.Each(ctx, parallel, len(chains), func(ctx context.Context, i int) (err error) {
+	err = archive.InParallel(ctx, parallel, len(chains), func(ctx context.Context, i int) (err error) {
 		parts[i], err = periodsOf(ctx, c, o, chains[i], verify, p)
 		o.Progress("reading the continuous backup", done.Add(1), int64(len(chains)))
 		return err
@@ -62,13 +62,14 @@ func Periods(ctx context.Context, t target.Target, o archive.Common, verify bool
 func sameCut(a, b time.Time) bool { return a.Sub(b).Abs() <= time.Millisecond }
 
 // periodsOf returns the periods of a chain, up to its first problem.
-func periodsOf(ctx context.Context, c *archive.Catalog, o archive.Common, ch archive.Chain, verify bool, p *archive.Patience) ([]Period, error) {
+func periodsOf(ctx context.Context, c *archive.Catalog, o archive.Common, ch archive.Chain, verify bool, p *archive.TimeoutBudget) ([]Period, error) {
 	all, problem, lastGood := []Period{{From: ch.Base.Moment, To: ch.Base.Moment, State: archive.Complete, Follows: ch.Base.Follows}}, ch.Base.Err, ch.Base.Moment
 	if problem == nil && verify {
 		c, lastGood, problem = verifySegments(ctx, c, o, ch)
 	}
 	for s, err := range c.Spans(ctx, ch) {
-		if err = cmp.Or(err, s.Problem); err != nil || problem != nil && s.From.After(lastGood) || ch.Base.Err != nil {
+		afterDamage := problem != nil && s.From.After(lastGood)
+		if err = cmp.Or(err, s.Problem); err != nil || afterDamage || ch.Base.Err != nil {
 			problem = cmp.Or(problem, err)
 			break
 		}
@@ -80,14 +81,14 @@ func periodsOf(ctx context.Context, c *archive.Catalog, o archive.Common, ch arc
 	if err := p.Fatal(ctx, problem); err != nil || problem == nil {
 		return all, err
 	}
-	sizes, err := c.Target.List(ctx)
-	if err != nil || !archive.LiveFolders(sizes)[ch.Base.Manifest.Folder] || !archive.Listed(sizes, archive.ManifestName(ch.Base.Moment)) { // pruned meanwhile
+	sizes, err := archive.List(ctx, c.Target)
+	if err != nil || !sizes.LiveFolders()[ch.Base.Manifest.Folder] || !sizes.Has(archive.ManifestName(ch.Base.Moment)) { // pruned meanwhile
 		return nil, err
 	}
 	if i := new(archive.Interruption); errors.As(problem, &i) {
 		problem = i.Cause
 	}
-	var judged archive.Info
+	var judged archive.Summary
 	judged.Judge(problem)
 	all[len(all)-1].State, all[len(all)-1].Problem = judged.State, judged.Problem
 	return all, nil
@@ -101,7 +102,7 @@ func verifySegments(ctx context.Context, c *archive.Catalog, o archive.Common, c
 	maps.DeleteFunc(checked.Sizes, func(name string, _ int64) bool { return strings.HasPrefix(name, archive.DamagedSegmentPrefix) })
 	r := replay{Common: o, catalog: &checked, chain: ch, sealed: ch.Base.Encrypted && o.SecretKeys.Empty()}
 	r.visit = func(n archive.SegmentName, _ []archive.LogPage) error {
-		if !archive.Listed(c.Sizes, n.DamageMarker()) {
+		if !c.Sizes.Has(n.DamageMarker()) {
 			return nil
 		}
 		if err := c.Target.Delete(ctx, n.DamageMarker()); err != nil {

@@ -46,7 +46,7 @@ type block struct {
 func newReader(ctx context.Context, t target.Target, m *archive.Manifest, prefix []byte, o archive.Common) (*reader, error) {
 	unpack := m.Unpacker(o.SecretKeys)
 	indexes := make([][]archive.Page, len(m.Files))
-	err := archive.Each(ctx, o.Parallel, len(m.Files), func(ctx context.Context, i int) error {
+	err := archive.InParallel(ctx, o.Parallel, len(m.Files), func(ctx context.Context, i int) error {
 		f := m.Files[i]
 		b, err := t.Get(ctx, f.Name, f.Bytes-f.IndexBytes, f.IndexBytes)
 		if err == nil {
@@ -128,7 +128,7 @@ func (r *reader) read(ctx context.Context, p *archive.Page) ([]record, error) {
 func (r *reader) count(ctx context.Context, o archive.Common, check func(*record) error) ([]int64, error) {
 	counts := make([]int64, len(r.layers))
 	var done atomic.Int64
-	return counts, archive.Each(ctx, o.Parallel, len(counts), func(ctx context.Context, i int) error {
+	return counts, archive.InParallel(ctx, o.Parallel, len(counts), func(ctx context.Context, i int) error {
 		n := int64(0)
 		err := r.walk(ctx, i, func(rec *record) error {
 			if tree.HiddenPrefixOf(rec.Key) != "" {

@@ -167,7 +167,8 @@ func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
 	if err == nil {
 		err = r.checkGap(ctx)
 	}
-	if err == nil && r.whole() && !r.DryRun && r.catalog.Last().Cluster != r.id {
+	writesAllKeys := r.whole() && !r.DryRun
+	if err == nil && writesAllKeys && r.catalog.Last().Cluster != r.id {
 		r.successor, err = r.catalog.SuccessorMarker(ctx, r.id)
 	}
 	if err != nil {

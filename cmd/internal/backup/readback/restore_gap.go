@@ -50,7 +50,7 @@ func (r *restoring) provablyIdle(ctx context.Context) (bool, error) {
 		return false, ignoreDamage(err) // the restore reports it with the last good moment
 	}
 	positions := cut.Positions
-	if i := slices.IndexFunc(r.catalog.Backups, func(i *archive.Info) bool { return i.Manifest != nil && i.Moment.After(r.At) }); i >= 0 {
+	if i := slices.IndexFunc(r.catalog.Backups, func(i *archive.Summary) bool { return i.Manifest != nil && i.Moment.After(r.At) }); i >= 0 {
 		next := r.catalog.Backups[i].Manifest
 		return next.Cluster == r.m.Cluster && next.Rank().After(r.m.Rank()) && slices.EqualFunc(positions, next.Partitions, func(p, q archive.Position) bool {
 			return p.StillAt(&kringv1.BackupPosition{Seq: q.Seq, Epoch: q.Epoch, Run: q.DecodedMark().GetRun()})

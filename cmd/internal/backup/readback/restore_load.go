@@ -83,7 +83,7 @@ func (l *loader) write(ctx context.Context, counts []int64) error {
 			bounds, keys = append(bounds, id+1), 0
 		}
 	}
-	err := archive.Each(ctx, l.Parallel, len(bounds)-1, func(ctx context.Context, i int) error { return l.partitions(ctx, bounds[i], bounds[i+1]) })
+	err := archive.InParallel(ctx, l.Parallel, len(bounds)-1, func(ctx context.Context, i int) error { return l.partitions(ctx, bounds[i], bounds[i+1]) })
 	if err != nil {
 		return err
 	}
@@ -155,7 +155,7 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 				expired++
 				return nil
 			}
-			rec, err := archive.Detach(rec) // with a prefix, each key of a batch may be of another page
+			rec, err := archive.CloneRecord(rec) // with a prefix, each key of a batch may be of another page
 			if err != nil || !l.DryRun && l.forest.keep(rec, from) {
 				return err
 			}

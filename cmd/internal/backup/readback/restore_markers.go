@@ -20,7 +20,7 @@ func (r *restoring) hold(ctx context.Context) error {
 	}
 	own := archive.Pin{Moment: r.m.Moment.UnixMilli(), Since: time.Now().UnixMilli(), Cluster: archive.ShortHash(r.id), Keys: archive.ShortHash(string(r.ToPrefix))}
 	r.pins = []archive.Pin{own}
-	for _, p := range archive.Pins(r.catalog.Sizes) {
+	for _, p := range r.catalog.Sizes.Pins() {
 		if p.Cluster == own.Cluster && p.Keys == own.Keys { // of an earlier run
 			r.pins = append(r.pins, p)
 		}
@@ -79,7 +79,7 @@ func (r *restoring) succeed(ctx context.Context) bool {
 	case marker != r.successor:
 		r.Say(fmt.Sprintf("cluster %s still saves into %s, so give this cluster a target of its own", now.Last().Cluster, r.target))
 		return false
-	case !archive.Listed(now.Sizes, marker):
+	case !now.Sizes.Has(marker):
 		err = r.target.Put(ctx, marker, nil)
 	}
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // locateExactly returns the point of a moment, and false if the target does not have it.
 func (r *restoring) locateExactly(ctx context.Context, moment time.Time) (archive.Point, bool, error) {
-	if archive.Listed(r.catalog.Sizes, archive.ManifestName(moment)) {
+	if r.catalog.Sizes.Has(archive.ManifestName(moment)) {
 		return archive.Point{Moment: moment.UTC(), Backup: moment}, true, nil
 	}
 	c, err := archive.ReadCatalog(ctx, r.target, r.Common, moment)

@@ -127,6 +127,8 @@ func (r *restoring) restoreTokens(ctx context.Context, tokens []*kringv1.Token, 
 func isOpen(t *kringv1.Token) bool { return t.GetName() == access.Anonymous && t.GetAdmin() }
 
 func sameToken(a, b *kringv1.Token) bool {
-	return bytes.Equal(a.GetHash(), b.GetHash()) && a.GetAdmin() == b.GetAdmin() &&
-		slices.EqualFunc(a.GetRead(), b.GetRead(), bytes.Equal) && slices.EqualFunc(a.GetWrite(), b.GetWrite(), bytes.Equal)
+	sameRights := a.GetAdmin() == b.GetAdmin() &&
+		slices.EqualFunc(a.GetRead(), b.GetRead(), bytes.Equal) &&
+		slices.EqualFunc(a.GetWrite(), b.GetWrite(), bytes.Equal)
+	return sameRights && bytes.Equal(a.GetHash(), b.GetHash())
 }

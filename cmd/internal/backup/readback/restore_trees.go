@@ -64,7 +64,7 @@ func (l *loader) plant(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = archive.Each(ctx, l.Parallel, len(pages.layers), func(ctx context.Context, id int) error {
+	err = archive.InParallel(ctx, l.Parallel, len(pages.layers), func(ctx context.Context, id int) error {
 		var current *planting
 		err := pages.walk(ctx, id, func(rec *record) error {
 			name, number, _ := tree.ParseKey(string(rec.Key))
@@ -98,7 +98,7 @@ func (l *loader) readAnchors(ctx context.Context) (map[tree.Name]*sapling, error
 		return nil, err
 	}
 	trees := map[tree.Name]*sapling{}
-	return trees, archive.Each(ctx, l.Parallel, len(anchors.layers), func(ctx context.Context, id int) error {
+	return trees, archive.InParallel(ctx, l.Parallel, len(anchors.layers), func(ctx context.Context, id int) error {
 		return anchors.walk(ctx, id, func(rec *record) error {
 			name, number, _ := tree.ParseKey(string(rec.Key))
 			anchor, _ := tree.ParseAnchor(string(rec.Value))

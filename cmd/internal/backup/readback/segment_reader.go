@@ -38,7 +38,7 @@ func (r *segmentReader) read(ctx context.Context, names []archive.SegmentName, v
 	for first := 0; first < len(names); first += r.Parallel {
 		fetched := make([][]byte, min(r.Parallel, len(names)-first))
 		problems := make([]error, len(fetched))
-		err := archive.Each(ctx, len(fetched), len(fetched), func(ctx context.Context, i int) error {
+		err := archive.InParallel(ctx, len(fetched), len(fetched), func(ctx context.Context, i int) error {
 			fetched[i], problems[i] = archive.GetSegment(ctx, r.target, names[first+i], 0, share) // the earlier segments still count
 			return nil
 		})

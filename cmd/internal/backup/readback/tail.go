@@ -68,14 +68,15 @@ func (t *Tail) relist(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, f := range archive.Folders(before) {
+	for _, f := range archive.Listing(before).Folders() {
 		t.newest = max(t.newest, f.Marker())
 	}
 	sizes, err := t.target.ListAfter(ctx, "", archive.ManifestPrefix, "")
 	if err != nil {
 		return err
 	}
-	if names := archive.Moments(sizes); t.catalog == nil || !slices.EqualFunc(names, t.manifests, time.Time.Equal) {
+	names := archive.Listing(sizes).Moments()
+	if t.catalog == nil || !slices.EqualFunc(names, t.manifests, time.Time.Equal) {
 		if t.catalog, err = t.readNewest(ctx, sizes); err != nil {
 			return err
 		}
@@ -91,7 +92,7 @@ func (t *Tail) relist(ctx context.Context) error {
 }
 
 // readNewest returns a catalog that has the last chain.
-func (t *Tail) readNewest(ctx context.Context, sizes map[string]int64) (*archive.Catalog, error) {
+func (t *Tail) readNewest(ctx context.Context, sizes archive.Listing) (*archive.Catalog, error) {
 	for _, near := range []time.Time{time.Now(), {}} {
 		c, err := archive.ReadManifests(ctx, t.target, t.Common, sizes, near)
 		if err != nil {
@@ -102,7 +103,7 @@ func (t *Tail) readNewest(ctx context.Context, sizes map[string]int64) (*archive
 				return nil, info.Err
 			}
 			if info.Manifest != nil && info.Manifest.Folder != "" {
-				info.Manifest.Files, c.Backups = nil, []*archive.Info{info}
+				info.Manifest.Files, c.Backups = nil, []*archive.Summary{info}
 				return c, nil
 			}
 		}
@@ -144,9 +145,9 @@ type Reading struct {
 	Applying *Place    // they may have changes up to this cut; nil: none after Applied
 	Moment   time.Time // of Applied
 	Loaded   Loaded
-	// Patience is how long the reader waits for missing files before they count as a gap. A copy of a target may receive a manifest
+	// GapTimeout is how long the reader waits for missing files before they count as a gap. A copy of a target may receive a manifest
 	// before the segments that lead to it.
-	Patience time.Duration
+	GapTimeout time.Duration
 }
 
 // End says how far a reader has come, when no further cut can be read.
@@ -220,6 +221,6 @@ func (t *Tail) follow(ctx context.Context, from Reading, visit func(*Step) error
 	case err != nil || s.steps > 0:
 		return End{Problem: err, Beyond: beyond}, nil //nolint:nilerr // the reader has a whole cut, so damage after it is no failure
 	}
-	until, err := archive.ReadPulse(ctx, t.target, end)
+	until, err := archive.ReadIdleMarker(ctx, t.target, end)
 	return End{Until: until, Beyond: beyond}, err
 }

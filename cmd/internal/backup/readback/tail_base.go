@@ -55,7 +55,7 @@ func (t *Tail) Base(ctx context.Context, wanted, least time.Time) (*Base, error)
 	m := t.base
 	if wanted.UnixMilli() > 0 && !wanted.Equal(m.Moment) {
 		// If that backup cannot be used, the newest one serves.
-		if old, err := t.intact(ctx, wanted); err == nil && archive.LiveFolders(t.catalog.Sizes)[old.Folder] && t.leadsToEnd(t.path(old.Folder)) {
+		if old, err := t.intact(ctx, wanted); err == nil && t.catalog.Sizes.LiveFolders()[old.Folder] && t.leadsToEnd(t.path(old.Folder)) {
 			m = old
 		}
 	}
@@ -90,7 +90,7 @@ func (t *Tail) Base(ctx context.Context, wanted, least time.Time) (*Base, error)
 
 // intact returns the manifest of a backup if the target lists all its files.
 func (t *Tail) intact(ctx context.Context, moment time.Time) (*archive.Manifest, error) {
-	sizes, err := t.target.List(ctx)
+	sizes, err := archive.List(ctx, t.target)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (t *Tail) reach(ctx context.Context, r *Reading, least time.Time, visit fun
 func (r *reader) walkDetached(ctx context.Context, partition int, visit func(*record) error) error {
 	return r.walk(ctx, partition, func(rec *record) (err error) {
 		if len(rec.Value) < LargeValue { // a large one is most of its page
-			if rec, err = archive.Detach(rec); err != nil {
+			if rec, err = archive.CloneRecord(rec); err != nil {
 				return err
 			}
 		}

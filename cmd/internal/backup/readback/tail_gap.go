@@ -36,8 +36,10 @@ func (t *Tail) atGap(ctx context.Context, from Reading, gap error, visit func(*S
 		t.waiting = time.Now()
 	}
 	path := t.path(from.Applied.GetFolder())
-	usable := t.last.Base.Cluster == from.Cluster && from.liesOn(path) && archive.LiveFolders(t.catalog.Sizes)[path[0].Folder]
-	if stop == nil && (!usable || time.Since(t.waiting) >= from.Patience || t.broken != (archive.SegmentName{}) || t.beganAfter(path[0].Folder)) {
+	sameHistory := t.last.Base.Cluster == from.Cluster && from.liesOn(path)
+	usable := sameHistory && t.catalog.Sizes.LiveFolders()[path[0].Folder]
+	worthWaiting := usable && t.gapMayClose(path[0].Folder, from.GapTimeout)
+	if stop == nil && !worthWaiting {
 		return End{}, gap
 	}
 	atCut := from.Applying == nil
@@ -54,9 +56,16 @@ func (t *Tail) atGap(ctx context.Context, from Reading, gap error, visit func(*S
 	return End{Beyond: true}, stop
 }
 
+// gapMayClose reports whether the files that are missing after a folder may still arrive.
+func (t *Tail) gapMayClose(folder string, timeout time.Duration) bool {
+	timedOut := time.Since(t.waiting) >= timeout
+	damaged := t.broken != archive.SegmentName{}
+	return !timedOut && !damaged && !t.beganAfter(folder)
+}
+
 // beganAfter reports whether the continuous backup has begun a period after a folder.
 func (t *Tail) beganAfter(id string) bool {
-	return slices.ContainsFunc(archive.Folders(t.catalog.Sizes), func(f archive.Folder) bool { return f.Parent == archive.NoFolder && f.ID > id })
+	return slices.ContainsFunc(t.catalog.Sizes.Folders(), func(f archive.Folder) bool { return f.Parent == archive.NoFolder && f.ID > id })
 }
 
 // CheckLosses returns a Stop if a loss that no operator has released lies between the keys of a reader and the newest backup that Base or
@@ -64,18 +73,18 @@ func (t *Tail) beganAfter(id string) bool {
 func (t *Tail) CheckLosses(ctx context.Context, r Reading) error {
 	relays := t.base.Source != 0
 	losses := slices.DeleteFunc(slices.Clone(t.base.Losses), func(l archive.Loss) bool { return !l.Follows(r.Moment) || l.Source != 0 && relays })
-	recovered := !r.Loaded.Backup.IsZero() && !relays && t.base.Cluster == r.Cluster && t.base.Moment.After(r.Loaded.Backup) &&
-		!role.Lossless(r.Loaded.Floors, t.base.Floors())
+	laterBackup := !r.Loaded.Backup.IsZero() && t.base.Cluster == r.Cluster && t.base.Moment.After(r.Loaded.Backup)
+	recovered := laterBackup && !relays && !role.Lossless(r.Loaded.Floors, t.base.Floors())
 	if len(losses) == 0 && !recovered {
 		return nil
 	}
 	released, err := t.target.ListAfter(ctx, "", archive.ReleasedPrefix, "")
-	switch held := archive.Held(losses, released); {
+	switch held := archive.Listing(released).Held(losses); {
 	case err != nil:
 		return err
 	case len(held) > 0:
 		return &Stop{Loss: held[0], Held: true}
-	case recovered && !archive.ReleasedSince(released, r.Loaded.Backup):
+	case recovered && !archive.Listing(released).ReleasedSince(r.Loaded.Backup):
 		return &Stop{Loss: archive.Loss{Kind: archive.Recovery, Before: archive.Latest(r.Moment, r.Loaded.Backup)}}
 	}
 	return nil

@@ -71,7 +71,15 @@ func (b *bucket) checkSize(ctx context.Context, name, key string, offset int64, 
 		return a.total, nil
 	}
 	agrees := func() bool {
-		return a.total == size || a.total == UnknownSize && (len(a.data) > 0 && offset+int64(len(a.data)) <= size || len(a.data) == 0 && offset >= size)
+		switch {
+		case a.total == size:
+			return true
+		case a.total != UnknownSize:
+			return false
+		case len(a.data) == 0:
+			return offset >= size
+		}
+		return offset+int64(len(a.data)) <= size
 	}
 	if agrees() {
 		return size, nil
@@ -135,7 +143,9 @@ func rangeOf(header http.Header, contentLength, offset int64) (first, total int6
 	}
 	var last int64
 	total = UnknownSize // the text may end with /*
-	if n, _ := fmt.Sscanf(text, "bytes %d-%d/%d", &first, &last, &total); n < 2 || first < 0 || first > offset || total < UnknownSize {
+	n, _ := fmt.Sscanf(text, "bytes %d-%d/%d", &first, &last, &total)
+	startsInRange := first >= 0 && first <= offset
+	if n < 2 || !startsInRange || total < UnknownSize {
 		return 0, 0, oddAnswer("the server answers a request from byte %d with the range %.60q", offset, text)
 	}
 	return first, total, nil

@@ -79,7 +79,7 @@ func clientOptions(o Options) (host string, _ minio.Options, _ error) {
 		return "", minio.Options{}, err
 	}
 	u, err := url.Parse(cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), p["s3.endpoint_url"], p["endpoint_url"], amazon))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+	if err != nil || !isEndpoint(u) {
 		return "", minio.Options{}, errors.New("write the S3 endpoint as https://HOST or http://HOST:PORT, without a path or a password")
 	}
 	addressing := cmp.Or(o.Addressing, p["s3.addressing_style"], AddressingAuto)
@@ -160,4 +160,11 @@ func serverSide(o Options) (encrypt.ServerSide, error) {
 		return encrypt.NewSSE(), nil
 	}
 	return nil, fmt.Errorf("--s3-sse %q: give AES256 or aws:kms; --s3-kms-key needs aws:kms", o.SSE)
+}
+
+// isEndpoint reports whether u names an HTTP server, without a user or a path.
+func isEndpoint(u *url.URL) bool {
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	onlyHost := u.Host != "" && u.User == nil && strings.Trim(u.Path, "/") == ""
+	return isHTTP && onlyHost
 }

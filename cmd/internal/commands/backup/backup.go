@@ -252,7 +252,7 @@ func (f *keysBackupFlags) once(ctx context.Context, cmd *cobra.Command, r *backu
 
 func (f *keysBackupFlags) printTaken(cmd *cobra.Command, taken *backup.Taken, took time.Duration) error {
 	text := fmt.Sprintf("%s backup of %s is complete: %s added to %s in %s%s", taken.Kind, archive.Stamp(taken.Moment),
-		output.Size(uint64(taken.NewBytes)), taken.Target, took.Round(10*time.Millisecond), describeContents(&taken.Info))
+		output.Size(uint64(taken.NewBytes)), taken.Target, took.Round(10*time.Millisecond), describeContents(&taken.Summary))
 	if taken.Deleted > 0 {
 		text += fmt.Sprintf("; old backups deleted: %d", taken.Deleted)
 	}

@@ -123,7 +123,9 @@ func (r *changeRows) add(c readback.Change) error {
 		}
 	}
 	// The example is a deleted key if there is one.
-	if r.puts+r.deletes == 0 || c.Deleted && !r.first.Deleted || c.Deleted == r.first.Deleted && bytes.Compare(c.Key, r.first.Key) < 0 {
+	firstDelete := c.Deleted && !r.first.Deleted
+	sortsFirst := c.Deleted == r.first.Deleted && bytes.Compare(c.Key, r.first.Key) < 0
+	if r.puts+r.deletes == 0 || firstDelete || sortsFirst {
 		r.first = c
 		r.first.Key = bytes.Clone(c.Key)
 	}

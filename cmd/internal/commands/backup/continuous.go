@@ -46,7 +46,8 @@ func (f *keysBackupFlags) runContinuous(cmd *cobra.Command, args []string) error
 			}
 			return backup.Continuous(signaled, r.cluster, r.target, o) // this context also has a signal from before this attempt
 		})
-		if err == nil || !begun || signaled.Err() != nil || errors.Is(err, backup.ErrSuperseded) {
+		mustStop := signaled.Err() != nil || errors.Is(err, backup.ErrSuperseded)
+		if err == nil || !begun || mustStop {
 			return err
 		}
 		if time.Since(told) >= retryBackupAfter {

@@ -45,7 +45,9 @@ func openStatePlace(location string, o target.Options) (statePlace, error) {
 	if err != nil {
 		return statePlace{}, exit.With(exit.Usage, err)
 	}
-	if info, err := os.Stat(place.Path); place.Bucket == "" && !strings.HasSuffix(location, "/") && (err != nil || !info.IsDir()) {
+	info, err := os.Stat(place.Path)
+	isDirectory := strings.HasSuffix(location, "/") || err == nil && info.IsDir()
+	if place.Bucket == "" && !isDirectory {
 		if strings.HasPrefix(location, "~") || strings.Contains(location, "://") {
 			location = place.Path
 		}

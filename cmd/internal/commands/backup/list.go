@@ -48,7 +48,7 @@ func newBackupVerify() *cobra.Command {
 
 // inspectBackups completes a command that prints the backups of a target. If strict is set, it fails unless they are good.
 func inspectBackups(
-	cmd *cobra.Command, inspect func(context.Context, target.Target, archive.Common) ([]archive.Info, error), strict bool,
+	cmd *cobra.Command, inspect func(context.Context, target.Target, archive.Common) ([]archive.Summary, error), strict bool,
 ) *cobra.Command {
 	var f targetFlags
 	f.register(cmd)
@@ -79,7 +79,7 @@ func inspectBackups(
 			err = printBackups(cmd.OutOrStdout(), f.format, t, infos, periods, held)
 		}
 		has := func(state string) bool {
-			return slices.ContainsFunc(infos, func(i archive.Info) bool { return i.State == state })
+			return slices.ContainsFunc(infos, func(i archive.Summary) bool { return i.State == state })
 		}
 		switch {
 		case err != nil || !strict:
@@ -99,7 +99,7 @@ func inspectBackups(
 	return cmd
 }
 
-func printBackups(w io.Writer, format string, t target.Target, infos []archive.Info, periods []readback.Period, held []archive.Loss) error {
+func printBackups(w io.Writer, format string, t target.Target, infos []archive.Summary, periods []readback.Period, held []archive.Loss) error {
 	if format == output.JSON {
 		return output.Write(w, map[string]any{"target": t.String(), "backups": infos, "periods": periods, "held": held})
 	}
@@ -148,7 +148,10 @@ func printPeriods(w io.Writer, periods []readback.Period) error {
 		p, count, apart := periods[0], 1, time.Duration(0)
 		state := cmp.Or(p.Problem, p.State)
 		// A continuous backup that takes fewer cuts would get a row for each.
-		for ; count < len(periods) && isSingleMoment(periods[count-1]) && isSingleMoment(periods[count]) && periods[count].From.After(p.To); count++ {
+		continuesRow := func(i int) bool {
+			return isSingleMoment(periods[i-1]) && isSingleMoment(periods[i]) && periods[i].From.After(p.To)
+		}
+		for ; count < len(periods) && continuesRow(count); count++ {
 			apart, p.To = max(apart, periods[count].From.Sub(p.To)), periods[count].To
 			state = fmt.Sprintf("gaps: only %d moments, up to %s apart", count+1, output.Span(apart))
 		}
@@ -163,7 +166,7 @@ func printPeriods(w io.Writer, periods []readback.Period) error {
 
 func isSingleMoment(p readback.Period) bool { return p.State == archive.Complete && p.From.Equal(p.To) }
 
-func describeContents(i *archive.Info) (text string) {
+func describeContents(i *archive.Summary) (text string) {
 	if i.Encrypted {
 		text += ", encrypted"
 	}

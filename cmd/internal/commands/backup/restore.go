@@ -137,6 +137,7 @@ func (f *keysRestoreFlags) check(cmd *cobra.Command) (o readback.RestoreOptions,
 	if given("to-prefix") {
 		o.ToPrefix = []byte(f.toPrefix)
 	}
+	emptyToPrefix := given("to-prefix") && f.toPrefix == ""
 	switch {
 	case !slices.Contains([]string{readback.VersionsAuto, readback.VersionsRaise, readback.VersionsKeep}, o.Versions):
 		return o, exit.Usagef("--versions %q: give auto, raise or keep", o.Versions)
@@ -144,7 +145,7 @@ func (f *keysRestoreFlags) check(cmd *cobra.Command) (o readback.RestoreOptions,
 		return o, exit.Usagef("--abandon has no dry run: 'kring status' lists the unfinished restores")
 	case o.Overwrite && given("prefix") && f.prefix == "":
 		return o, exit.Usagef("--prefix is empty, so --overwrite would replace every key: give a prefix, or omit --prefix to mean all keys")
-	case o.Overwrite && given("to-prefix") && f.toPrefix == "" && f.prefix == "":
+	case o.Overwrite && emptyToPrefix && f.prefix == "":
 		return o, exit.Usagef("--to-prefix is empty, so --overwrite would replace the live keys: give a prefix, or omit --to-prefix")
 	case o.Overwrite && given("at") && f.at == "":
 		return o, exit.Usagef("--at is empty: give a time, or omit --at to mean the newest backup")
