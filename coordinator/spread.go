@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// spreadTimeout is how long a change of the settings waits for the nodes. It covers the time until a silent node is declared down.
+	// spreadTimeout is how long a change of the settings waits for the nodes. It covers the time until a silent node
+	// is declared down.
 	spreadTimeout = 4 * time.Second
 	spreadEvery   = 20 * time.Millisecond
 )

@@ -25,9 +25,9 @@ const (
 	ranks             = rankLevel + 1
 )
 
-// A small copy takes only a part of a slot among the moves: one of slotParts for each partBytes. So one decision starts many
-// small copies, whose decisions would otherwise cost more than their data. Nodes still send and receive only TransfersPerNode
-// snapshots at once.
+// A small copy takes only a part of a slot among the moves: one of slotParts for each partBytes. So one decision
+// starts many small copies, whose decisions would otherwise cost more than their data. Nodes still send and receive
+// only TransfersPerNode snapshots at once.
 const (
 	slotParts = 8
 	partBytes = 1 << 20
@@ -47,16 +47,17 @@ func (in *Input) parts(p ring.PartitionID) uint32 {
 	return uint32(min(bytes/partBytes+1, slotParts))
 }
 
-// While clients send requests, a node has only busySlots moves in progress: one sends its data while the other one is decided. More
-// would share the same budget, so each would end later, and a move gives relief only at its end. Re-replications may take twice as many
-// slots.
+// While clients send requests, a node has only busySlots moves in progress: one sends its data while the other one is
+// decided. More would share the same budget, so each would end later, and a move gives relief only at its end.
+// Re-replications may take twice as many slots.
 const busySlots = 2
 
 // The smallest copies spend their time waiting for decisions, and hardly use the budget. Under a light load, they get
 // lightSlots.
 const lightSlots = 6
 
-// slots counts moves in parts of a slot: those that each node receives, those that it sends as a primary, and the total.
+// slots counts moves in parts of a slot: those that each node receives, those that it sends as a primary, and the
+// total.
 type slots struct {
 	input        *Input
 	hasClients   bool
@@ -176,8 +177,8 @@ func (s *slots) sortBySenders(queue []ring.PartitionID) {
 	slices.SortStableFunc(queue, func(a, b ring.PartitionID) int { return cmp.Compare(turns[a], turns[b]) })
 }
 
-// begin starts the joiners of one partition that are due, within the limits, and counts the others. A joiner takes a slot in each
-// of counted, and needs a free one in the first.
+// begin starts the joiners of one partition that are due, within the limits, and counts the others. A joiner takes a
+// slot in each of counted, and needs a free one in the first.
 func (m *Plan) begin(in *Input, p *ring.Partition, at rank, counted []*slots) {
 	v := &m.seen[p.ID]
 	next, reason := *p, ""

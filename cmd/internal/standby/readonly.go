@@ -69,8 +69,8 @@ func closeFence(ctx context.Context, c Cluster, s *kringv1.FenceState) (_ *kring
 	return s, down, nil
 }
 
-// awaitBackups waits for at most timeout until the notes of all continuous backups are done. It returns the targets of those that are,
-// and of the others.
+// awaitBackups waits for at most timeout until the notes of all continuous backups are done. It returns the targets of
+// those that are, and of the others.
 func awaitBackups(ctx context.Context, c Cluster, timeout time.Duration, done func(*kringv1.StreamNote) bool) (saved, behind []string, _ error) {
 	for end := time.Now().Add(timeout); ; saved, behind = nil, nil {
 		notes, err := c.Note(ctx, new(kringv1.NoteBackupRequest))

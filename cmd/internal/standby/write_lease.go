@@ -18,10 +18,12 @@ import (
 // reportEvery is how often a holder shows the coordinators that it runs.
 const reportEvery = 2 * time.Second
 
-// errChanged means that the answer to a change of the fence was lost, or that restored coordinators have forgotten one that no node knew.
+// errChanged means that the answer to a change of the fence was lost, or that restored coordinators have forgotten one
+// that no node knew.
 var errChanged = errors.New("the fence has changed meanwhile")
 
-// writeLease is the right of this process to write into a standby, and the progress that it has made. It is safe for concurrent use.
+// writeLease is the right of this process to write into a standby, and the progress that it has made. It is safe for
+// concurrent use.
 type writeLease struct {
 	cluster Cluster
 	mode    ring.FenceMode
@@ -75,7 +77,8 @@ func (lease *writeLease) spoil() {
 	lease.spoiled = true
 }
 
-// adopt takes the coordinators' answer to a request under the present fence. It returns an error unless that still holds.
+// adopt takes the coordinators' answer to a request under the present fence. It returns an error unless that still
+// holds.
 func (lease *writeLease) adopt(s *kringv1.FenceState) error {
 	f := fenceOf(s)
 	if f.Holder != lease.holder || f.Mode != lease.mode {
@@ -144,7 +147,8 @@ func (lease *writeLease) sendTokens(ctx context.Context, list *kringv1.AccessLis
 	return lease.adopt(s)
 }
 
-// keepReporting reports regularly until stop is called. The returned context ends with errReplaced if the write lease is lost.
+// keepReporting reports regularly until stop is called. The returned context ends with errReplaced if the write lease
+// is lost.
 func (lease *writeLease) keepReporting(parent context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	var running sync.WaitGroup

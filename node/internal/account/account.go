@@ -78,7 +78,8 @@ type key struct {
 // move is the account of one joiner.
 type move struct {
 	sending *Sending // nil: no snapshot is being sent
-	// While pinsLog is set, the store keeps the entries after `after`. The joiner has those up to it, or gets them with a snapshot.
+	// While pinsLog is set, the store keeps the entries after `after`. The joiner has those up to it, or gets them
+	// with a snapshot.
 	pinsLog     bool
 	after, last uint64
 	answered    time.Time // when the joiner was last not silent

@@ -14,8 +14,8 @@ import (
 const (
 	// A disk is low below lowReserves times its reserve. That is the coordinators' default.
 	lowReserves = 2
-	// On a large disk, a move has at most this headroom, because the log's index takes memory, and a start replays the log. Beyond it, only a
-	// move that has not gained on the writes for stuckFor is abandoned.
+	// On a large disk, a move has at most this headroom, because the log's index takes memory, and a start replays the
+	// log. Beyond it, only a move that has not gained on the writes for stuckFor is abandoned.
 	maxHeadroom, stuckFor = 8 << 30, time.Minute
 )
 
@@ -30,8 +30,9 @@ func spaceOf(s Store) space {
 	return space{float64(free), float64(reserve)}
 }
 
-// headroom returns how much a move may keep. Moves must also end on a disk that is low without them, because they relieve it. There, a move gets
-// half of what is left above the reserve, and at least about what the log keeps in any case.
+// headroom returns how much a move may keep. Moves must also end on a disk that is low without them, because they
+// relieve it. There, a move gets half of what is left above the reserve, and at least about what the log keeps in any
+// case.
 func (s space) headroom(m *move) float64 {
 	without := s.free + float64(m.kept)
 	return max(without-lowReserves*s.reserve, (without-s.reserve)/2, s.reserve/2)
@@ -41,7 +42,8 @@ func (s space) abandons(m *move, now time.Time) bool {
 	return float64(m.kept) > s.headroom(m) || m.kept > maxHeadroom && now.Sub(m.shrank) > stuckFor
 }
 
-// minRate returns the bytes a second that a move needs for the sake of the disk; 0: any rate will do. It may be infinite.
+// minRate returns the bytes a second that a move needs for the sake of the disk; 0: any rate will do. It may be
+// infinite.
 func (s space) minRate(m *move) float64 {
 	kept, half := float64(m.kept), min(s.headroom(m), maxHeadroom)/2
 	switch {

@@ -69,7 +69,8 @@ type Common struct {
 	SecretKeys crypt.SecretKeys // to read the keys of an encrypted backup
 }
 
-// InParallel calls do for 0 to count-1, beginning the calls in order, with at most parallel at a time. It stops at an error.
+// InParallel calls do for 0 to count-1, beginning the calls in order, with at most parallel at a time. It stops at an
+// error.
 func InParallel(ctx context.Context, parallel, count int, do func(ctx context.Context, i int) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	var next atomic.Int64

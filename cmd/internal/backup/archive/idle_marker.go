@@ -10,8 +10,9 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 )
 
-// An idle cluster gets few segments. So a standby could not tell it from a lost one without the idle marker: a small file that says until
-// when the state of the last segment has lasted. It lies in a folder, so that it is never the first file on a disk that is not mounted.
+// An idle cluster gets few segments. So a standby could not tell it from a lost one without the idle marker: a small
+// file that says until when the state of the last segment has lasted. It lies in a folder, so that it is never the
+// first file on a disk that is not mounted.
 const (
 	IdleMarkerName     = "idle/until"
 	IdleMarkerLayout   = "%s %d %d" // folder, segments, Unix milliseconds

@@ -143,7 +143,8 @@ func DecodeIndex(f File, b []byte, partitions int, unpack Unpacker) ([]Page, err
 	return pages, nil
 }
 
-// CloneRecord returns a copy of a record that shares no memory with its page. CloneVT would share the strings of the attributes.
+// CloneRecord returns a copy of a record that shares no memory with its page. CloneVT would share the strings of the
+// attributes.
 func CloneRecord(r *record) (*record, error) {
 	b, err := r.MarshalVT()
 	if err != nil {

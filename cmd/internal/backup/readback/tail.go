@@ -145,8 +145,8 @@ type Reading struct {
 	Applying *Place    // they may have changes up to this cut; nil: none after Applied
 	Moment   time.Time // of Applied
 	Loaded   Loaded
-	// GapTimeout is how long the reader waits for missing files before they count as a gap. A copy of a target may receive a manifest
-	// before the segments that lead to it.
+	// GapTimeout is how long the reader waits for missing files before they count as a gap. A copy of a target may
+	// receive a manifest before the segments that lead to it.
 	GapTimeout time.Duration
 }
 
