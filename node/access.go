@@ -162,12 +162,3 @@ func (c *caller) check(req *kringv1.Request) error {
 	}
 	return h.Write(req.Key)
 }
-
-// mayRead reports whether the caller may read key, without counting a request. A nil caller is a member of the cluster.
-func (c *caller) mayRead(key []byte) bool {
-	if c == nil {
-		return true
-	}
-	h, err := c.holder()
-	return err == nil && h.Read(key) == nil
-}

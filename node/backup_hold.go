@@ -132,7 +132,7 @@ func (s backupServer) GetPositions(ctx context.Context, req *kringv1.GetPosition
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	e, disks := s.engine, s.Lineage.Disks(s.Table(), req.GetStream())
+	e, disks := s.engine, s.Disks(s.Table(), req.GetStream())
 	defer e.endPause(req.GetHold())
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -157,7 +157,7 @@ func New(cfg Config) (*Node, error) {
 	n.lineage = lineage.New(cfg.Store, n.abilities.lineage, n.log)
 	n.createSideJobs()
 	n.upkeep = &upkeep{node: n}
-	n.backups.Lineage = n.lineage
+	n.backups.Disks = n.lineage.Disks
 	n.coordinators, err = client.NewCoordinators(client.CoordinatorsConfig{
 		Seeds: cfg.Seeds, DialOptions: cfg.DialOptions, Logger: n.log, ClusterID: cfg.Store.Identity().ClusterID,
 	})

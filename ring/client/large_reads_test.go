@@ -24,7 +24,7 @@ func TestLargeAnswersTravelApart(t *testing.T) {
 			v, err := c.Get(t.Context(), make([]byte, size))
 			require.NoError(t, err)
 			require.Len(t, v.Value, size)
-			return asked.Swap(0), int64(n.streams.Load())
+			return asked.Swap(0), n.streams.Load()
 		}
 		both := func(requests, streams int64) [2]int64 { return [2]int64{requests, streams} }
 		require.Equal(t, both(1, 1), both(get(300)), "no other request is in progress")

@@ -36,8 +36,9 @@ func (c *cluster) checkLatencies(kept *ledger) {
 	)
 	c.awaitRest()
 	c.write(hot, "in memory")
+	var ends []func()
 	for _, s := range c.of(identity.Node) {
-		defer raise(&s.disk.readsSlowBy, int64(readTakes-c.shape.ReadTakes))()
+		ends = append(ends, raise(&s.disk.readsSlowBy, int64(readTakes-c.shape.ReadTakes)))
 	}
 	// Nodes need a few reads to notice that their disk is cold.
 	measured := time.Now().Add(time.Second)
@@ -56,17 +57,20 @@ func (c *cluster) checkLatencies(kept *ledger) {
 		return took
 	}
 	for i := range callers {
-		defer c.beside(func() {
+		ends = append(ends, c.beside(func() {
 			for ; time.Now().Before(until); c.sleep(c.between(0, 8*readTakes)) {
 				timed(fmt.Sprint(ledgerPrefix, c.random.IntN(len(kept.values))), i%8 == 0)
 			}
-		})()
+		}))
 	}
 	var times []time.Duration
 	for ; time.Now().Before(until) || len(times) == 0; c.sleep(readTakes) {
 		if took := timed(hot, false); time.Now().After(measured) {
 			times = append(times, took)
 		}
+	}
+	for _, end := range slices.Backward(ends) {
+		end()
 	}
 	slices.Sort(times) // the small cache may lose the key now and then
 	c.check(cost, times[len(times)*3/4] < readTakes/2, "reads of a key in memory have waited for the disk: %v", times)

@@ -118,13 +118,14 @@ func TestMembersReuniteWithoutTheirJoinAddresses(t *testing.T) {
 			}
 		}
 		c.sleep(45 * time.Second)
+		cuts := c.later
+		c.later = nil
 		for _, s := range inside {
-			defer c.network.Slow(s.ip, 100*time.Millisecond)() // in each direction
+			c.later = append(c.later, c.network.Slow(s.ip, 100*time.Millisecond)) // in each direction
 		}
-		for _, mend := range c.later {
+		for _, mend := range cuts {
 			mend()
 		}
-		c.later = nil
 		c.await("gossip finds the distant node", c.ofNode(c.server("n1"), func(n *api.Node) bool {
 			return n.Report == nil || !n.Report.GossipAlive
 		}).err)

@@ -141,7 +141,8 @@ func (r *rivals) brokenRename() error {
 // useRevokedToken asks most often while a gateway starts, and may not know the tokens yet.
 func (r *rivals) useRevokedToken() {
 	created := r.insist(words("token create revoked --read %s", ledgerPrefix)).output
-	options := rest.Options{Token: strings.Fields(created[strings.Index(created, "kring_"):])[0]}
+	_, secret, _ := strings.Cut(created, "kring_")
+	options := rest.Options{Token: strings.Fields("kring_" + secret)[0]}
 	r.insist(words("token revoke revoked"))
 	for _, s := range r.of(identity.Gateway) {
 		gateway := need(rest.NewWith([]string{"http://" + s.address(httpPort)}, options))

@@ -208,7 +208,7 @@ func (k *requestKind) readAnswer(in *bufio.Reader) error {
 		return readReplies(in, k.replies)
 	}
 	method, _, _ := strings.Cut(k.light, " ")
-	answer, err := http.ReadResponse(in, &http.Request{Method: method}) //nolint:bodyclose // it may have no end
+	answer, err := http.ReadResponse(in, &http.Request{Method: method}) // its body may have no end
 	if err != nil {
 		return err
 	}

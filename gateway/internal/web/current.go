@@ -76,7 +76,8 @@ func (srv *Server) withCurrent(
 		if err != nil {
 			return unreadCurrent(kverr.As(err))
 		}
-		if unmet := unmetBy(conditions, states); unmet.Cause != nil {
+		unmet := unmetBy(conditions, states)
+		if unmet.Cause != nil {
 			return unmet
 		}
 	}

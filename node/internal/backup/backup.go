@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/internal/host"
-	"github.com/kringdb/kring/node/internal/lineage"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/proto/codec"
@@ -38,7 +37,8 @@ type Config struct {
 	Position func(ring.PartitionID) (replica.Position, bool) // false: the node is not the open primary
 	Reserve  func(ctx context.Context, bytes int) error      // waits for the rate limit of moves, and takes bytes from it
 	Charge   func(bytes int)                                 // takes bytes from that limit, even if that overdraws it
-	Lineage  *lineage.Record
+	// Disks returns the history of this data directory. brief omits the earlier starts.
+	Disks func(t *ring.Table, brief bool) []*kringv1.DiskHistory
 }
 
 func New(cfg Config) *Server { return &Server{Config: cfg, run: rand.Uint64() | 1} }
