@@ -28,6 +28,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/ring"
 )
 
 // TestSameAnswersAsTheRelease sends the same requests and commands to the newest release and to this build. Each difference fails
@@ -78,6 +79,8 @@ func TestSameAnswersAsTheRelease(t *testing.T) {
 	}
 }
 
+const sidePartitions = 8
+
 // side is a cluster of one build.
 type side struct {
 	*fixture
@@ -87,7 +90,7 @@ type side struct {
 
 func startSide(t *testing.T, kring string) *side {
 	t.Helper()
-	f := start(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 8}, func(dir string, layout *local.Topology) local.Runner {
+	f := start(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: sidePartitions}, func(dir string, layout *local.Topology) local.Runner {
 		return local.Processes{Binary: kring, LogDir: filepath.Join(dir, "logs"), Env: resources.Shares(len(layout.Members))}
 	})
 	s := &side{f, kring, &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64, DisableCompression: true}, Timeout: auditWithin}}
@@ -274,6 +277,16 @@ type comparison struct {
 	all, equal, explained int
 }
 
+// otherPartitionFailed reports whether path is among the keys of two 412s that come from different partitions. The
+// partitions of a transaction check their conditions concurrently, and the first failure ends it.
+func otherPartitionFailed(path string, was, now *observed) bool {
+	step, _, ofKeys := strings.Cut(path, ".body1.keys[")
+	first := step + ".body1.keys[0].key"
+	a, b := was.fields[first], now.fields[first]
+	bothFailed := was.fields[step+".status"] == "412" && a != "" && b != ""
+	return ofKeys && bothFailed && ring.PartitionOf([]byte(a), sidePartitions) != ring.PartitionOf([]byte(b), sidePartitions)
+}
+
 // compare notes the differences between the answers to one request that no known difference explains.
 func (c *comparison) compare(request string, was, now *observed) {
 	paths := maps.Clone(was.fields)
@@ -283,7 +296,7 @@ func (c *comparison) compare(request string, was, now *observed) {
 	for _, path := range slices.Sorted(maps.Keys(paths)) {
 		before, had := was.fields[path]
 		after, has := now.fields[path]
-		if had == has && before == after {
+		if had == has && before == after || otherPartitionFailed(path, was, now) {
 			continue
 		}
 		absent := map[bool]string{false: "absent"}

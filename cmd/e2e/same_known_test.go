@@ -33,6 +33,10 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
+		section: unreleased, words: "With `current=true`", reason: "the release refused the new parameters",
+		was: `^answer: 400 [^\n]*unknown query parameter \\"(current|separator|separator_base64|skip_renewals)\\"`,
+	},
+	{
 		section: "3ccf2dbb", words: "A header is refused only if", reason: "the release refused the whole request",
 		was: `^answer: 400 [^\n]*(would not be stored|Kring-TTL is a header|Content-Range: a value|have no effect here)`,
 	},
