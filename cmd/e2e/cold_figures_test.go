@@ -25,7 +25,7 @@ const (
 	coldValueBytes, coldSeconds = "500", 4
 )
 
-// coldCluster is a cluster whose nodes get a slow disk and little memory once it has its keys.
+// coldCluster is a cluster whose nodes can get a slow disk and little memory.
 type coldCluster struct {
 	*operated
 	disk *coldDisk
@@ -33,10 +33,10 @@ type coldCluster struct {
 	keys int
 }
 
-func startCold(t *testing.T, nodes, keys int) *coldCluster {
+func startCold(t *testing.T, nodes, keys int, cold bool) *coldCluster {
 	kring, err := binary()
 	require.NoError(t, err)
-	c, groups := &coldCluster{keys: keys}, map[string]string{}
+	c, groups := &coldCluster{keys: keys, cold: cold}, map[string]string{}
 	for i := range nodes + 1 {
 		groups[fmt.Sprint("n", i+1)] = memoryGroup(t, coldMemory)
 	}
@@ -110,7 +110,7 @@ func (c *coldCluster) jobs(t *testing.T, state string) (names []string, seconds 
 
 // figureCold measures one node with twice as much data as memory.
 func figureCold(t *testing.T) {
-	c := startCold(t, 1, setting(t, "KRING_FIGURES_KEYS", 1_000_000, strconv.Atoi))
+	c := startCold(t, 1, setting(t, "KRING_FIGURES_KEYS", 1_000_000, strconv.Atoi), false)
 	names, hot := c.jobs(t, "hot")
 	_, cold := c.jobs(t, "cold")
 	out := sheet.New("cold-jobs", "job", "hot, seconds", "cold, seconds", "goal", "met")
@@ -140,8 +140,7 @@ func figureCold(t *testing.T) {
 
 // figureColdTutorial follows the operations of the tutorial on cold disks, under load.
 func figureColdTutorial(t *testing.T) {
-	c := startCold(t, 3, setting(t, "KRING_FIGURES_KEYS", 400_000, strconv.Atoi))
-	c.restart(t, true)
+	c := startCold(t, 3, setting(t, "KRING_FIGURES_KEYS", 300_000, strconv.Atoi), true)
 	out := sheet.New("cold-operations", "operation", "seconds", "requests", "failed", "p99")
 	during := func(name string, operation func()) {
 		wait, stop := c.load(t, "b", c.keys, 4, "--duration=20m")

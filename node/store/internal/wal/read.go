@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"io"
 	"sort"
+	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
@@ -52,13 +54,14 @@ func (l *Log) inMemory(address uint64) *frame {
 func (l *Log) Load(readings []Reading) ([][]byte, error) {
 	out := make([][]byte, len(readings))
 	var failed error
+	prefetched := 0 // readings
 	for i := range readings {
 		r := &readings[i]
 		out[i] = r.bytes
 		if r.segment == nil || failed != nil {
 			continue
 		}
-		offset := r.segment.offsetOf(r.location.Address())
+		offset, began := r.segment.offsetOf(r.location.Address()), time.Now()
 		if n, err := r.segment.file.ReadAt(r.bytes, offset); n < len(r.bytes) && (err == nil || errors.Is(err, io.EOF)) {
 			failed = diskio.CorruptAt(r.segment.name, offset, "the file ends within an entry")
 		} else if n < len(r.bytes) {
@@ -68,9 +71,24 @@ func (l *Log) Load(readings []Reading) ([][]byte, error) {
 		}
 		if failed != nil {
 			failed = &ReadError{r.segment.number, i, failed}
+		} else if i+1 >= prefetched && time.Since(began) > slowRead {
+			prefetched = min(i+1+entriesAhead, len(readings))
+			prefetch(readings[i+1 : prefetched])
 		}
 	}
 	return out, l.unpin(readings, failed)
+}
+
+// The entries of a partition are scattered over the log, so each needs a read of its own. After a read that has taken
+// longer than slowRead, Load prefetches the next entriesAhead.
+const slowRead, entriesAhead = 200 * time.Microsecond, 64
+
+func prefetch(readings []Reading) {
+	for i := range readings {
+		if r := &readings[i]; r.segment != nil {
+			cold.Prefetch(r.segment.file, r.segment.offsetOf(r.location.Address()), int64(len(r.bytes)))
+		}
+	}
 }
 
 func (l *Log) unpin(readings []Reading, err error) error {
