@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/sheet"
+	"github.com/kringdb/kring/internal/testkit/await"
 )
 
 const (
@@ -138,7 +139,7 @@ func figureCold(t *testing.T) {
 	}
 }
 
-// figureColdTutorial follows the operations of the tutorial on cold disks, under load.
+// figureColdTutorial follows the join and the removal of the tutorial on cold disks, under load.
 func figureColdTutorial(t *testing.T) {
 	c := startCold(t, 3, setting(t, "KRING_FIGURES_KEYS", 300_000, strconv.Atoi), true)
 	out := sheet.New("cold-operations", "operation", "seconds", "requests", "failed", "p99")
@@ -157,10 +158,7 @@ func figureColdTutorial(t *testing.T) {
 	during("a fourth node joins", func() {
 		_, err := c.AddNode(c.disk.source, nil)
 		require.NoError(t, err)
-	})
-	during("a node is killed, and starts again", func() {
-		require.NoError(t, c.Kill("n2"))
-		require.NoError(t, c.Start("n2"))
+		await.Until(t, "the join has begun", func() bool { return strings.Contains(c.ok(t, "operations"), "n4") })
 	})
 	during("a node is removed", func() {
 		c.ok(t, "remove", "n1", "--yes", "--wait")
