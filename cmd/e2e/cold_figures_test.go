@@ -162,6 +162,7 @@ func figureColdTutorial(t *testing.T) {
 	})
 	during("a node is removed", func() {
 		c.ok(t, "remove", "n1", "--yes", "--wait")
+		await.Until(t, "the removed node has ended", func() bool { return !c.Running("n1") })
 		require.NoError(t, c.ForgetNode(c.disk.source, "n1"))
 	})
 }
