@@ -6,6 +6,7 @@ import (
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/lineage"
 	"github.com/kringdb/kring/node/internal/pacer"
+	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/node/internal/survey"
 	"github.com/kringdb/kring/node/store"
 )
@@ -24,6 +25,7 @@ type abilities struct {
 	lineage  lineage.Disk
 	logs     survey.LogReader
 	backlog  backlog.Store
+	replayed replayed.Store
 	cold     coldStore
 	prober   interface{ Probe() (bool, error) }
 	space    interface{ Exhausted() bool }
@@ -46,6 +48,7 @@ func abilitiesOf(s store.Store) (a abilities) {
 	resolve(s, &a.lineage)
 	resolve(s, &a.logs)
 	resolve(s, &a.backlog)
+	resolve(s, &a.replayed)
 	resolve(s, &a.cold)
 	resolve(s, &a.prober)
 	resolve(s, &a.space)

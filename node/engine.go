@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/feed"
+	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -88,6 +89,14 @@ type diskReader struct {
 func (d diskReader) State(p ring.PartitionID, key []byte, withValue bool) (replica.State, error) {
 	v, _, ok, err := d.get(p, key, withValue)
 	return replica.State{Exists: ok, Version: v.Version, Attributes: v.Attributes, Value: v.Value}, err
+}
+
+// Replayed implements replayed.Store.
+func (d diskReader) Replayed(p ring.PartitionID, seq uint64) (replayed.Request, bool) {
+	if d.abilities.replayed == nil {
+		return replayed.Request{}, false
+	}
+	return d.abilities.replayed.Replayed(p, seq)
 }
 
 // states reads the keys of a transaction. It stops where their values are too large, which the protocol refuses.

@@ -139,7 +139,7 @@ func figureCold(t *testing.T) {
 	}
 }
 
-// figureColdTutorial follows the join and the removal of the tutorial on cold disks, under load.
+// figureColdTutorial follows the operations of the tutorial on cold disks, under load.
 func figureColdTutorial(t *testing.T) {
 	c := startCold(t, 3, setting(t, "KRING_FIGURES_KEYS", 300_000, strconv.Atoi), true)
 	out := sheet.New("cold-operations", "operation", "seconds", "requests", "failed", "p99")
@@ -155,6 +155,11 @@ func figureColdTutorial(t *testing.T) {
 			fmt.Sprintf("%.0f ms", r.Latency.P99/1000))
 		require.Zero(t, r.Failed, r.Errors)
 	}
+	during("a node is killed right after the bulk load, and starts again", func() {
+		require.NoError(t, c.Kill("n2"))
+		await.Until(t, "the node is missed", func() bool { return strings.Contains(c.ok(t, "nodes"), "down") })
+		require.NoError(t, c.Start("n2"))
+	})
 	during("a fourth node joins", func() {
 		_, err := c.AddNode(c.disk.source, nil)
 		require.NoError(t, err)

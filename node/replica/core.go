@@ -135,15 +135,11 @@ func (c *Core) loadHybrid(p *partition, r *entry.Recovered) error {
 	if r.Last == r.Trim {
 		return nil // the log is empty
 	}
-	encoded, err := c.disk.Entries(r.Partition, r.Last, r.Last, 1)
+	last, err := readRequests(c.disk, r.Partition, r.Last, r.Last)
 	if err != nil {
-		return fmt.Errorf("replica: partition %d: last entry: %w", r.Partition, err)
+		return err
 	}
-	var e entry.Entry
-	if err := entry.Decode(encoded[0], &e); err != nil {
-		return fmt.Errorf("replica: partition %d: last entry: %w", r.Partition, err)
-	}
-	p.hybrid = max(p.hybrid, e.HybridTime)
+	p.hybrid = max(p.hybrid, last[0].HybridTime)
 	return nil
 }
 

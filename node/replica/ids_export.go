@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -141,10 +142,17 @@ func (ids *requestIDs) load(now Time, disk Disk, p *partition, r *entry.Recovere
 	var chunks [][]requestMark // newest first
 	for to := r.Last; to > r.Trim; {
 		from := max(r.Trim+1, to-min(to-1, recoverChunk-1))
-		chunk, old, err := readRequests(now, disk, p, from, to, horizon)
+		requests, err := readRequests(disk, p.id, from, to)
 		if err != nil {
 			return err
 		}
+		var chunk []requestMark
+		for i, r := range requests {
+			if !r.ID.IsZero() {
+				chunk = append(chunk, requestMark{id: r.ID, seq: from + uint64(i), at: now, number: r.Number, existed: r.Existed})
+			}
+		}
+		old := requests[0].HybridTime>>16 < horizon
 		chunks = append(chunks, chunk)
 		ids.count += len(chunk)
 		if to = from - 1; (old || ids.count >= ids.most) && to <= r.Applied {
@@ -160,27 +168,26 @@ func (ids *requestIDs) load(now Time, disk Disk, p *partition, r *entry.Recovere
 	return nil
 }
 
-// readRequests reads the requests of the entries from..to. old means that the first of these entries is older than
-// horizon.
-func readRequests(now Time, disk Disk, p *partition, from, to, horizon uint64) (marks []requestMark, old bool, err error) {
-	var e entry.Entry
-	for next := from; next <= to; {
-		encoded, err := disk.Entries(p.id, next, to, 1<<20)
-		if err != nil {
-			return nil, false, fmt.Errorf("replica: partition %d: recent requests: %w", p.id, err)
-		}
-		for _, b := range encoded {
-			if err := entry.Decode(b, &e); err != nil {
-				return nil, false, fmt.Errorf("replica: partition %d: entry %d: %w", p.id, next, err)
-			}
-			if e.Seq == from {
-				old = e.Millis() < horizon
-			}
-			if !e.Request.IsZero() {
-				marks = append(marks, requestMark{id: e.Request, seq: e.Seq, at: now, number: e.Number(), existed: e.Existed})
-			}
-			next = e.Seq + 1
+// readRequests returns one request for each of the entries from..to.
+func readRequests(disk Disk, id ring.PartitionID, from, to uint64) ([]replayed.Request, error) {
+	requests := make([]replayed.Request, to-from+1)
+	for notes, ok := disk.(replayed.Store); ok && to >= from; {
+		requests[to-from], ok = notes.Replayed(id, to)
+		if ok {
+			to--
 		}
 	}
-	return marks, old, nil
+	for next := from; next <= to; {
+		encoded, err := disk.Entries(id, next, to, 1<<20)
+		if err != nil {
+			return nil, fmt.Errorf("replica: partition %d: recent requests: %w", id, err)
+		}
+		for _, b := range encoded {
+			if requests[next-from], err = replayed.Decode(b); err != nil {
+				return nil, fmt.Errorf("replica: partition %d: entry %d: %w", id, next, err)
+			}
+			next++
+		}
+	}
+	return requests, nil
 }

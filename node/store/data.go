@@ -86,6 +86,7 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 	}
 	background.db.Store(db)
 	background.outdated.Store(true)
+	scheduler.begin()
 	return db, full, nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
+	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
@@ -112,7 +113,8 @@ type disk struct {
 	snapshots  map[*diskSnapshot]struct{} // open ones
 	installs   map[*diskInstall]struct{}  // neither finished nor aborted
 	retainMore bool
-	loaded     bool // the user has read the entries that Recovered reports, so a flush may trim them
+	requests   replayed.Notes // until Start
+	loaded     bool           // the user has read the entries that Recovered reports, so a flush may trim them
 
 	snapshotCount uint64 // opened so far
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -92,35 +93,53 @@ func (d *disk) sweepGenerations() error {
 	return firstError(diskio.DataError(b.Commit(pebble.NoSync)), b.Close())
 }
 
+// sweepSpace deletes the stale generations of a key space. On a cold disk, it searches several partitions at once.
 func (d *disk) sweepSpace(b *pebble.Batch, space byte) error {
-	if err := d.seekPartitions(space); err != nil {
-		return err
+	bounds := [][]byte{{space}}
+	for id := 1; id < len(d.partitions); id++ {
+		if d.partitions[id] != nil {
+			bounds = append(bounds, appendPrefix(nil, space, ring.PartitionID(id), 0))
+		}
 	}
-	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: []byte{space}, UpperBound: []byte{space + 1}})
+	bounds = append(bounds, []byte{space + 1})
+	stale := make([][]void, len(bounds)-1)
+	unread := d.reads.Each(len(stale), func(i int) (err error) {
+		stale[i], err = d.staleGenerations(bounds[i], bounds[i+1])
+		return err
+	})
+	for _, v := range slices.Concat(stale...) {
+		prefix := appendPrefix(nil, space, v.partition, v.from)
+		if err := b.DeleteRange(prefix, prefixEnd(prefix), nil); err != nil {
+			return diskio.DataError(err)
+		}
+		d.deleted = append(d.deleted, v)
+	}
+	return unread
+}
+
+// staleGenerations returns the generations between two keys that are not current.
+func (d *disk) staleGenerations(from, to []byte) (stale []void, _ error) {
+	iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: to})
 	if err != nil {
-		return diskio.DataError(err)
+		return nil, diskio.DataError(err)
 	}
 	for valid := iter.First(); valid; {
 		prefix := bytes.Clone(iter.Key())
 		if len(prefix) < dataKeyPrefixBytes {
-			return firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, diskio.Advice))
+			return nil, firstError(iter.Close(), fmt.Errorf("%w: key %x in the data is too short; %s", ErrCorrupt, prefix, diskio.Advice))
 		}
 		prefix = prefix[:dataKeyPrefixBytes]
 		id, generation := partitionOf(prefix), generationOf(prefix)
-		end := prefixEnd(prefix)
 		current := uint32(firstGeneration)
 		if p := d.partitions.get(id); p != nil {
 			current = p.generation
 		}
 		if generation != current {
-			if err := b.DeleteRange(prefix, end, nil); err != nil {
-				return firstError(diskio.DataError(err), iter.Close())
-			}
-			d.deleted = append(d.deleted, void{partition: id, from: generation, to: generation + 1})
+			stale = append(stale, void{partition: id, from: generation, to: generation + 1})
 		}
-		valid = iter.SeekGE(end)
+		valid = iter.SeekGE(prefixEnd(prefix))
 	}
-	return firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
+	return stale, firstError(diskio.DataError(iter.Error()), diskio.DataError(iter.Close()))
 }
 
 // sweepUnread is sweepSpace for a key space with a damaged table. It deletes everything between the current generations.

@@ -7,32 +7,12 @@ import (
 
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
-	"github.com/kringdb/kring/ring"
 )
 
 // Package cold reads ahead in sequential reads. This file does so for reads that jump.
 
 // Disk returns the observer of the store's reads.
 func (d *disk) Disk() *cold.Disk { return d.reads }
-
-// seekPartitions brings the first block of each partition in a key space into the caches, if the disk is cold.
-func (d *disk) seekPartitions(space byte) error {
-	if !d.reads.Cold() {
-		return nil
-	}
-	return d.reads.Each(len(d.partitions), func(id int) error {
-		if d.partitions[id] == nil {
-			return nil
-		}
-		from := appendPrefix(nil, space, ring.PartitionID(id), 0)
-		iter, err := d.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: []byte{space + 1}})
-		if err != nil {
-			return diskio.DataError(err)
-		}
-		iter.First()
-		return diskio.DataError(iter.Close())
-	})
-}
 
 // A reader of all values of a range prefetches those of so many records at a time, up to so many bytes.
 const aheadRecords, aheadBytes = 64, 2 << 20

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
@@ -16,9 +17,10 @@ type replayer struct {
 	// orphans are entries that were found without the ones before them. Those were repeated later in the log
 	// (relocate.go), so the orphans must be, too. The value is the highest sequence number in a partition, unless a
 	// truncation has lowered it.
-	orphans map[ring.PartitionID]uint64
-	flushed []partition // as in the M records, by id
-	jumped  []jumped
+	orphans  map[ring.PartitionID]uint64
+	flushed  []partition // as in the M records, by id
+	jumped   []jumped
+	requests replayed.Notes
 }
 
 // replay reads the M and L records, and replays the log from there on.
@@ -37,6 +39,7 @@ func (d *disk) replay() error {
 	if err := d.log.Replay(meta.first, meta.synced, r.replay); err != nil {
 		return err
 	}
+	d.requests = r.requests
 	inLog := d.log.Segments()
 	d.unindexed = inLog[:slices.Index(inLog, meta.first)]
 	if err := d.files.sealFound(inLog); err != nil {
@@ -162,7 +165,21 @@ func (rp *replayer) replayEntry(p *partition, r *entry.Record, at wal.Location) 
 		}
 		return nil
 	}
+	if request, err := replayed.Decode(r.Payload); err == nil { // otherwise, a read of the entry reports the error
+		rp.requests.Add(at.Address(), request)
+	}
 	return p.run.append(r.Seq, r.Epoch, at)
+}
+
+// Replayed implements replayed.Store until Start is called.
+func (d *disk) Replayed(id ring.PartitionID, seq uint64) (replayed.Request, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	p := d.partitions.get(id)
+	if p == nil || !p.run.holds(seq) {
+		return replayed.Request{}, false
+	}
+	return d.requests.Find(p.run.at(seq).Address())
 }
 
 // loadTime reads the highest applied hybrid time from the last applied entry, if the M record of p does not contain

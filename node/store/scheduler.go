@@ -25,6 +25,7 @@ type scheduler struct {
 	done     sync.WaitGroup
 
 	mu       sync.Mutex // taken after Pebble's locks
+	opened   bool       // pebble.Open has returned
 	running  int
 	failure  error // of the last compaction that has failed in a table, or had no room; nil: none
 	resumeAt time.Time
@@ -39,6 +40,14 @@ func newScheduler() *scheduler {
 func (s *scheduler) Register(_ int, db pebble.DBForCompaction) {
 	s.db = db
 	s.done.Go(s.run)
+}
+
+// begin allows compactions. pebble.Open waits for those that start during it, and after a bulk load they can take minutes.
+func (s *scheduler) begin() {
+	s.mu.Lock()
+	s.opened = true
+	s.mu.Unlock()
+	notify(s.due)
 }
 
 func (s *scheduler) Unregister() {
@@ -78,7 +87,7 @@ func (s *scheduler) take() (ok bool, pause time.Duration) {
 		return false, 0
 	default:
 	}
-	if pause > 0 || s.running >= s.db.GetAllowedWithoutPermission() {
+	if !s.opened || pause > 0 || s.running >= s.db.GetAllowedWithoutPermission() {
 		return false, pause
 	}
 	s.running++

@@ -22,18 +22,19 @@ func (*waitingDB) GetAllowedWithoutPermission() int { return 1 }
 
 func (db *waitingDB) Schedule(pebble.CompactionGrantHandle) bool { return db.started.Add(1) > 0 }
 
-func TestCompactionsPauseAfterDamage(t *testing.T) {
+func TestCompactionsWaitForTheStartAndAfterDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, db := newScheduler(), new(waitingDB)
 		s.Register(2, db)
 		defer s.Unregister()
 		started := func() int32 { synctest.Wait(); return db.started.Load() }
-		first, _ := s.TrySchedule()
-		second, _ := s.TrySchedule()
-		require.True(t, first && !second)
+		early, _ := s.TrySchedule()
+		require.False(t, early, "pebble.Open would wait for it")
 		require.Zero(t, started())
-		s.Done()
+		s.begin()
 		require.EqualValues(t, 1, started())
+		second, _ := s.TrySchedule()
+		require.False(t, second)
 
 		s.compactionEnded(pebble.CompactionInfo{Err: &tablerepair.Error{Path: "000007.sst", Err: ErrCorrupt}})
 		s.Done()

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
@@ -35,6 +36,7 @@ func (d *disk) Start(onSynced func(Position, error)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.onSynced, d.loaded = onSynced, true
+	d.requests = replayed.Notes{}
 }
 
 func (d *disk) Append(records []entry.Record) Position {
@@ -148,7 +150,7 @@ func (d *disk) noteApplied(batch []Applied, origins origins) {
 		d.markDirty(id)
 		d.dirtyBytes += flushWeight(e, origins.of(i))
 	}
-	if replayed := d.replayEnds(len(batch)); replayed || d.dirtyBytes >= d.flushBytes {
+	if ended := d.replayEnds(len(batch)); ended || d.dirtyBytes >= d.flushBytes {
 		d.background.unhurried.Store(false)
 		notify(d.flusher.full)
 	}

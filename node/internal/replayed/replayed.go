@@ -1,0 +1,75 @@
+// Package replayed passes the requests of log entries from the store's replay to the replication protocol.
+//
+// The replay reads the log once, in order. The protocol needs the recent requests of each partition, whose entries are
+// scattered over the log. Without these notes, a start would make one read of the disk for each entry.
+package replayed
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
+)
+
+// Request is what the protocol needs of an entry at a start.
+type Request struct {
+	ID         entry.RequestID // zero: no client has requested the entry
+	HybridTime uint64
+	Number     int64
+	Existed    bool
+}
+
+// Decode returns the request of an encoded entry.
+func Decode(encoded []byte) (Request, error) {
+	var e entry.Entry
+	if err := entry.Decode(encoded, &e); err != nil {
+		return Request{}, err
+	}
+	return Request{ID: e.Request, HybridTime: e.HybridTime, Number: e.Number(), Existed: e.Existed}, nil
+}
+
+// Store is a store that takes notes during its replay.
+type Store interface {
+	// Replayed returns the request of an entry. If it returns false, the caller must read the entry.
+	Replayed(p ring.PartitionID, seq uint64) (Request, bool)
+}
+
+// Notes take about 24 MiB at most.
+const notesInBlock, maxBlocks = 4096, 128
+
+// Notes holds the requests of the newest entries, by their addresses in the log. Unlike a sequence number, an address
+// never passes to another entry, so truncations need no care.
+type Notes struct {
+	blocks [][]note // all but the last are full
+	count  int
+}
+
+type note struct {
+	address uint64
+	request Request
+}
+
+// Add notes a request. Addresses must rise from call to call.
+func (n *Notes) Add(address uint64, r Request) {
+	if n.count == notesInBlock*maxBlocks {
+		n.blocks = slices.Delete(n.blocks, 0, 1)
+		n.count -= notesInBlock
+	}
+	if n.count%notesInBlock == 0 {
+		n.blocks = append(n.blocks, nil)
+	}
+	last := &n.blocks[len(n.blocks)-1]
+	*last = append(*last, note{address, r})
+	n.count++
+}
+
+// Find returns the request at an address.
+func (n *Notes) Find(address uint64) (Request, bool) {
+	at := func(i int) *note { return &n.blocks[i/notesInBlock][i%notesInBlock] }
+	i := sort.Search(n.count, func(i int) bool { return at(i).address >= address })
+	if i == n.count || at(i).address != address {
+		return Request{}, false
+	}
+	return at(i).request, true
+}

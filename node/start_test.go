@@ -1,0 +1,52 @@
+package node
+
+import (
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/node/replica"
+	"github.com/kringdb/kring/node/store"
+	"github.com/kringdb/kring/ring"
+)
+
+// countedLog counts the reads of its log.
+type countedLog struct {
+	store.Store
+	reads atomic.Int64
+}
+
+func (s *countedLog) Entries(p ring.PartitionID, from, to uint64, maxBytes int) ([][]byte, error) {
+	s.reads.Add(1)
+	return s.Store.Entries(p, from, to, maxBytes)
+}
+
+func TestVirtualStartReadsNoEntryAgain(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		v := unstartedVirtual(t)
+		v.startAll(1, ring.Settings{Partitions: 2, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
+		m, cl := v.members[0], v.client()
+		for i := range 40 {
+			_, err := cl.Incr(t.Context(), coldKey(i%20), int64(i))
+			require.NoError(t, err)
+		}
+		v.stop(m)
+		disk, err := v.disk(m)
+		require.NoError(t, err)
+		defer func() { require.NoError(t, disk.Close()) }()
+		start := func(a abilities) (requests [][]byte, reads int64) {
+			log := &countedLog{Store: disk}
+			cfg := replica.DefaultConfig(ring.Replica{Node: m.id, Store: disk.Identity().Store})
+			e, err := newEngine(cfg, diskReader{store: log, abilities: &a}, func() replica.Time { return 1 })
+			require.NoError(t, err)
+			return append(e.core.Requests(0), e.core.Requests(1)...), log.reads.Load()
+		}
+		fromLog, reads := start(abilities{})
+		require.Positive(t, reads)
+		fromNotes, reads := start(abilitiesOf(disk))
+		require.Zero(t, reads)
+		require.Equal(t, fromLog, fromNotes)
+	})
+}
