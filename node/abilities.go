@@ -56,4 +56,12 @@ func abilitiesOf(s store.Store) (a abilities) {
 	return a
 }
 
-func resolve[T any](s store.Store, ability *T) { *ability, _ = s.(T) }
+// resolve finds an ability in s. A store that wraps another one keeps that store's abilities if it has Unwrap.
+func resolve[T any](s store.Store, ability *T) {
+	switch s := s.(type) {
+	case T:
+		*ability = s
+	case interface{ Unwrap() store.Store }:
+		resolve(s.Unwrap(), ability)
+	}
+}

@@ -68,10 +68,10 @@ func (f countingFile) ReadAt(b []byte, offset int64) (int, error) {
 // the test's time.
 type agedStore struct {
 	store.Store
-	store.Scanner
-	store.PendingKeeper
 	age *atomic.Int64
 }
+
+func (s agedStore) Unwrap() store.Store { return s.Store }
 
 func (s agedStore) Apply(batch []store.Applied) error {
 	batch = slices.Clone(batch)
@@ -91,7 +91,6 @@ type ageing struct {
 }
 
 // TestVirtualAgeing compares a cluster after one age of writes with the same cluster after ten. Costs must follow the live data.
-// It uses no internals of the store, so that it can run against an earlier release.
 func TestVirtualAgeing(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		a := &ageing{virtual: unstartedVirtual(t), t: t}
@@ -106,7 +105,7 @@ func TestVirtualAgeing(t *testing.T) {
 			if err != nil {
 				return nil, err
 			}
-			return agedStore{s, s.(store.Scanner), s.(store.PendingKeeper), &a.age}, nil
+			return agedStore{s, &a.age}, nil
 		}
 		a.startAll(3, ring.Settings{Partitions: agedPartitions, Replicas: 3, MinInSync: 2, Level: ring.NewestLevel})
 		a.healthy()

@@ -24,6 +24,8 @@ type forgetful struct {
 	trimmed func() bool
 }
 
+func (f forgetful) Unwrap() store.Store { return f.Store }
+
 func (f forgetful) History(id ring.PartitionID, after, limit uint64, maxBytes int) ([][]byte, error) {
 	if f.trimmed() {
 		return nil, store.ErrTrimmed

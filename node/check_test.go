@@ -28,6 +28,8 @@ type checkedStore struct {
 	sums     func(ring.PartitionID) error // called before this node's own check reads a range; nil: none
 }
 
+func (s checkedStore) Unwrap() store.Store { return s.Store }
+
 func (s checkedStore) Apply(batch []store.Applied) error {
 	batch = slices.Clone(batch)
 	for i, a := range batch {

@@ -168,8 +168,8 @@ func (n *Node) leaveOut(resp *kringv1.ScanResponse, refused []*kringv1.ScanRespo
 
 // positions returns the last applied entry of each partition. As in a listing, no acknowledged write comes after it.
 func (n *Node) positions(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.ScanResponse, error) {
-	history, ok := n.cfg.Store.(store.Historian)
-	if !ok {
+	history := n.abilities.Historian
+	if history == nil {
 		return nil, kverr.ToGRPC(feed.ErrNoHistory)
 	}
 	at := n.cfg.Clock()

@@ -108,7 +108,7 @@ func (d *disk) blame(l rangeindex.Listing, r *ScanRange, out *Scanned, seeks int
 		}
 	}
 	if r.LastHash == 0 {
-		d.index.Blame(l, seeks, len(out.Keys)+int(out.Count))
+		d.index.NoteWastedSeeks(l, seeks, len(out.Keys)+int(out.Count))
 	}
 }
 

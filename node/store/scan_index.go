@@ -54,7 +54,7 @@ func (x *indexer) learn(ctx context.Context) error {
 	defer d.open.RUnlock()
 	work := d.Pacer().Begin(pacer.Indexing, d.Pacer().UrgentIfIdle)
 	effort := &effort{done: ctx.Done(), pause: func() error { work.Pause(ctx); return nil }}
-	err := d.index.Learn(func(l rangeindex.Listing, keys int, visit func(ring.PartitionID, string) bool) error {
+	err := d.index.Fill(func(l rangeindex.Listing, keys int, visit func(ring.PartitionID, string) bool) error {
 		s := &scan{ScanRange: ScanRange{Reverse: l.Reverse, Keys: keys}, disk: d, effort: effort}
 		return s.run(func() rangeindex.Listing { return l }, func() error {
 			_, err := s.begin()

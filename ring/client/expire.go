@@ -67,7 +67,7 @@ func (w *waiter) over(now time.Time) bool {
 func (s *batchStream) endTimers() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, t := range []*time.Timer{s.expiry, s.patience} {
+	for _, t := range []*time.Timer{s.expiry, s.lingerTimer} {
 		if t != nil {
 			t.Stop()
 		}

@@ -26,7 +26,7 @@ func (s *script) sendMany(t *testing.T, op kringv1.Op, count int) {
 
 // TestRequestsGatherWhileOthersAreUnanswered checks that a frame goes out once as many requests are queued as are
 // unanswered. Reads and writes count separately. Each answer can make a frame due, and no request waits longer than
-// holdAtMost.
+// maxLinger.
 func TestRequestsGatherWhileOthersAreUnanswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScript(t)
@@ -58,9 +58,9 @@ func TestRequestsGatherWhileOthersAreUnanswered(t *testing.T) {
 		s.sendMany(t, kringv1.Op_OP_PUT, 1)
 		begun = time.Now()
 		frame(one, 0)
-		<-time.After(holdAtMost)
+		<-time.After(maxLinger)
 		writes = append(writes, frame(one, 1)...)
-		require.Equal(t, holdAtMost, time.Since(begun))
+		require.Equal(t, maxLinger, time.Since(begun))
 		one.answer(writes...)
 		s.sendMany(t, kringv1.Op_OP_PUT, 1)
 		frame(one, 1)
@@ -97,7 +97,7 @@ func TestNoRequestIsHeldForLong(t *testing.T) {
 				op, count := ops[rng.IntN(2)], 1+rng.IntN(8)
 				s.sendMany(t, op, count)
 				queued[op] = append(queued[op], slices.Repeat([]time.Time{time.Now()}, count)...)
-				receive(time.Duration(rng.ExpFloat64() * float64(holdAtMost) / 2))
+				receive(time.Duration(rng.ExpFloat64() * float64(maxLinger) / 2))
 				if rng.IntN(8) == 0 {
 					n := rng.IntN(len(unanswered) + 1)
 					one.answer(unanswered[:n]...)
@@ -105,7 +105,7 @@ func TestNoRequestIsHeldForLong(t *testing.T) {
 				}
 			}
 			receive(time.Second)
-			require.Equal(t, holdAtMost, longest, "seed %d", seed)
+			require.Equal(t, maxLinger, longest, "seed %d", seed)
 			require.Empty(t, slices.Concat(queued[ops[0]], queued[ops[1]]), "seed %d", seed)
 		})
 	}

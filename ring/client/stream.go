@@ -55,21 +55,21 @@ type batchStream struct {
 
 	wake chan struct{} // capacity 1: a token makes the sender look again
 
-	mu        sync.Mutex
-	table     *ring.Table          // of the last withdraw; nil before
-	lanes     [laneCount]lane      // the queued requests
-	turn      int                  // calls of gather: the lanes come first in turn, so none starves
-	onWire    map[uint64]wireEntry // by Request.id
-	wireBytes int                  // sum of the bytes in onWire
-	lastID    uint64
-	answers   uint64       // frames with answers received; only compared with its own earlier values
-	sleeping  bool         // the sender waits for wake
-	broken    bool         // the receiver has ended
-	refusing  *kverr.Error // set while the stream is closed and will not reopen soon, and permanently once run ends
-	expiry    *time.Timer  // calls expire at expires; nil until it is needed
-	expires   time.Time    // zero: not set
-	patience  *time.Timer  // calls endHolds; nil until it is needed
-	holding   bool         // patience is running
+	mu          sync.Mutex
+	table       *ring.Table          // of the last withdraw; nil before
+	lanes       [laneCount]lane      // the queued requests
+	turn        int                  // calls of gather: the lanes come first in turn, so none starves
+	onWire      map[uint64]wireEntry // by Request.id
+	wireBytes   int                  // sum of the bytes in onWire
+	lastID      uint64
+	answers     uint64       // frames with answers received; only compared with its own earlier values
+	sleeping    bool         // the sender waits for wake
+	broken      bool         // the receiver has ended
+	refusing    *kverr.Error // set while the stream is closed and will not reopen soon, and permanently once run ends
+	expiry      *time.Timer  // calls expire at expires; nil until it is needed
+	expires     time.Time    // zero: not set
+	lingerTimer *time.Timer  // calls endLingering; nil until it is needed
+	lingering   bool         // lingerTimer is running
 
 	// encoding is held from when the sender takes waiters until it has encoded their frame, because it reads them in
 	// that time. It is locked with mu held. Callers that leave early lock and unlock it before they reuse their key and
@@ -337,7 +337,7 @@ func (s *batchStream) gather() int {
 			bytes += w.bytes
 			s.frame.Requests = append(s.frame.Requests, &w.request)
 		}
-		s.hold(l)
+		s.linger(l)
 	}
 	return len(s.frame.Requests)
 }

@@ -106,12 +106,12 @@ const (
 	fewOnWire = 4
 	// manyBytes is how many queued bytes of keys and values justify a frame.
 	manyBytes = 16 << 10
-	// holdAtMost is how long a request waits for others to join. It matters if no answers arrive, for example
+	// maxLinger is how long a request waits for others to join. It matters if no answers arrive, for example
 	// because the unanswered requests wait for a lock.
-	holdAtMost = 5 * time.Millisecond
+	maxLinger = 5 * time.Millisecond
 	// sparseGap is the mean time between requests from which they do not wait. Over a long distance, many are unanswered
-	// although few would join in a hold.
-	sparseGap = holdAtMost / 2
+	// although few would join a request that lingers.
+	sparseGap = maxLinger / 2
 )
 
 // lane holds a stream's reads or its writes. Nodes answer reads at once, but writes only once they are durable. So
@@ -123,9 +123,9 @@ type lane struct {
 	onWire int  // requests that were sent and not answered
 	urgent bool // its requests never wait
 
-	// A hold ends when the queue is empty.
-	heldSince time.Time // zero: no hold
-	overdue   bool      // the hold has lasted for holdAtMost
+	// Requests linger until the queue is empty.
+	lingersSince time.Time // zero: none lingers
+	overdue      bool      // they have lingered for maxLinger
 
 	last time.Time     // when a request was last sent
 	gap  time.Duration // the recent mean of the time between two requests
@@ -159,14 +159,14 @@ func (l *lane) remove(w *waiter) {
 	l.queued--
 	l.bytes -= w.bytes
 	if l.empty() {
-		l.heldSince, l.overdue = time.Time{}, false
+		l.lingersSince, l.overdue = time.Time{}, false
 	}
 }
 
 // noteSent counts a request that has entered a frame.
 func (l *lane) noteSent(now time.Time) {
 	l.onWire++
-	l.gap += (min(now.Sub(l.last), 2*holdAtMost) - l.gap) / 16
+	l.gap += (min(now.Sub(l.last), 2*maxLinger) - l.gap) / 16
 	l.last = now
 }
 
@@ -196,43 +196,43 @@ func (s *batchStream) due() bool {
 	return s.lanes[laneReads].due() || s.lanes[laneWrites].due() || s.lanes[laneReserved].due()
 }
 
-// hold limits how long the requests in l wait. Whoever leaves requests in a lane that is not due must call it, with mu held.
-func (s *batchStream) hold(l *lane) {
-	if l.empty() || !l.heldSince.IsZero() {
+// linger limits how long the requests in l wait. Whoever leaves requests in a lane that is not due must call it, with mu held.
+func (s *batchStream) linger(l *lane) {
+	if l.empty() || !l.lingersSince.IsZero() {
 		return
 	}
-	l.heldSince = time.Now()
+	l.lingersSince = time.Now()
 	switch {
-	case s.holding:
-		return // the timer runs for an earlier hold, and endHolds will set it again
-	case s.patience == nil:
-		s.patience = time.AfterFunc(holdAtMost, s.endHolds)
+	case s.lingering:
+		return // the timer runs for the other lane, or for earlier requests, and endLingering will set it again
+	case s.lingerTimer == nil:
+		s.lingerTimer = time.AfterFunc(maxLinger, s.endLingering)
 	default:
-		s.patience.Reset(holdAtMost)
+		s.lingerTimer.Reset(maxLinger)
 	}
-	s.holding = true
+	s.lingering = true
 }
 
-// endHolds ends the holds that have lasted long enough.
-func (s *batchStream) endHolds() {
+// endLingering makes the lanes due that have lingered long enough.
+func (s *batchStream) endLingering() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.holding = false
-	next := holdAtMost
+	s.lingering = false
+	next := maxLinger
 	for i := range s.lanes {
 		l := &s.lanes[i]
-		if l.heldSince.IsZero() {
+		if l.lingersSince.IsZero() {
 			continue
 		}
-		if left := holdAtMost - time.Since(l.heldSince); left > 0 {
-			s.holding, next = true, min(next, left)
+		if left := maxLinger - time.Since(l.lingersSince); left > 0 {
+			s.lingering, next = true, min(next, left)
 		} else {
 			l.overdue = true
 			s.rouse()
 		}
 	}
-	if s.holding {
-		s.patience.Reset(next)
+	if s.lingering {
+		s.lingerTimer.Reset(next)
 	}
 }
 
@@ -268,7 +268,7 @@ func (s *batchStream) enqueue(w *waiter) *kverr.Error {
 	if l.due() {
 		s.rouse()
 	} else {
-		s.hold(l)
+		s.linger(l)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func admit(ctx context.Context, c *archive.Catalog, cluster string, o *TakeOptio
 		return err
 	}
 	if owner.Cluster != cluster && !o.TakeOver {
-		if err := admitSuccessor(ctx, c, o.Common, owner.Cluster, cluster); err != nil {
+		if err := admitSuccessor(ctx, c, o.RunOptions, owner.Cluster, cluster); err != nil {
 			return err
 		}
 	}
@@ -29,7 +29,7 @@ func admit(ctx context.Context, c *archive.Catalog, cluster string, o *TakeOptio
 }
 
 // admitSuccessor returns an error unless a cluster was restored from the target, and the owner has saved nothing since.
-func admitSuccessor(ctx context.Context, c *archive.Catalog, o archive.Common, owner, cluster string) error {
+func admitSuccessor(ctx context.Context, c *archive.Catalog, o archive.RunOptions, owner, cluster string) error {
 	whole, err := archive.ReadCatalog(ctx, c.Target, o, c.Last().Moment)
 	if err != nil {
 		return err

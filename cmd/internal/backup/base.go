@@ -72,7 +72,7 @@ func (r *taker) resume(ctx context.Context, c *archive.Catalog, at *kringv1.Back
 	if err := r.proveContinuation(ctx, m, at); err != nil {
 		return nil, err
 	}
-	problems, err := c.ReadFiles(ctx, r.Common, m.NewFiles())
+	problems, err := c.ReadFiles(ctx, r.RunOptions, m.NewFiles())
 	if err != nil {
 		return nil, err
 	}

@@ -143,7 +143,7 @@ func claimContinuous(ctx context.Context, c ContinuousCluster, t target.Target, 
 	}
 	s.cuts.cluster, s.cuts.say, s.out.target, s.out.claim = c, o.Say, t, s.claim
 	// The earlier continuous backup may have begun a folder before the claim.
-	if backups, err = archive.ReadCatalog(ctx, t, o.Common, archive.TimeOf(at.GetUnixMillis())); err != nil {
+	if backups, err = archive.ReadCatalog(ctx, t, o.RunOptions, archive.TimeOf(at.GetUnixMillis())); err != nil {
 		return nil, err
 	}
 	if s.named, err = identify(ctx, t, backups.Sizes); err != nil {
@@ -326,7 +326,7 @@ func (s *continuous) persist(ctx context.Context, do func(context.Context) error
 			said = time.Now()
 			s.Say(fmt.Sprintf("warning: the continuous backup cannot save its changes now. It keeps them, and tries again: %v", last))
 			if errors.Is(last, target.ErrFull) { // the next backup, which would prune, may be hours away
-				newTaker(ctx, s.cluster, s.target, TakeOptions{Common: s.Common, Keep: s.Keep}).makeRoom(ctx)
+				newTaker(ctx, s.cluster, s.target, TakeOptions{RunOptions: s.RunOptions, Keep: s.Keep}).makeRoom(ctx)
 			}
 		}
 		if !backoff.Pause(ctx, wait.Next()) {

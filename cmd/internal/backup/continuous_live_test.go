@@ -369,7 +369,7 @@ func TestStreamMakesRoom(t *testing.T) {
 // TestChangesAfterDamage follows the remedy of kring backup changes.
 func TestChangesAfterDamage(t *testing.T) {
 	s := startStream(t)
-	o := readback.ChangesOptions{Common: quiet, Since: s.base.Moment}
+	o := readback.ChangesOptions{RunOptions: quiet, Since: s.base.Moment}
 	delete(s.to.files, s.segmentOf(s.seconds(3)[1]))
 	require.NoError(t, s.takeBackup(t.Context()))
 	o.Until = s.seconds(2)[1]

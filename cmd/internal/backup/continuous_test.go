@@ -388,7 +388,7 @@ func TestChanges(t *testing.T) {
 	s.c.put(".redis/cursors/1", "")
 	deleted := s.cut()
 	changes := func(prefix string, exact bool, since, until time.Time) (all []string) {
-		o := readback.ChangesOptions{Common: s.Common, Prefix: []byte(prefix), Exact: exact, Since: since, Until: until}
+		o := readback.ChangesOptions{RunOptions: s.RunOptions, Prefix: []byte(prefix), Exact: exact, Since: since, Until: until}
 		_, err := readback.Changes(t.Context(), s.to, o, func(c readback.Change) error {
 			all = append(all, fmt.Sprint(string(c.Key), c.Deleted, c.Before, c.Moment))
 			return nil
@@ -426,7 +426,7 @@ func TestPagesAreNoKeys(t *testing.T) {
 	require.Equal(t, want, result.Written)
 	for prefix, want := range map[string][]string{"": {"big"}, ".redis/p": nil} {
 		var keys []string
-		o := readback.ChangesOptions{Common: quiet, Prefix: []byte(prefix), Since: since, Until: s.base.Moment}
+		o := readback.ChangesOptions{RunOptions: quiet, Prefix: []byte(prefix), Since: since, Until: s.base.Moment}
 		_, err = readback.Changes(t.Context(), s.to, o, func(c readback.Change) error {
 			keys = append(keys, string(c.Key))
 			return nil

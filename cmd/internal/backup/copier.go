@@ -73,7 +73,7 @@ func (c *copier) run(ctx context.Context) (*kringv1.BackupPositions, error) {
 // allRestarted reports whether all nodes have restarted during the backup. Their disks may then have been set back. So it
 // drops the pages that have no mark.
 func (c *copier) allRestarted(ctx context.Context) bool {
-	now := archive.AskStarts(ctx, c.cluster, c.options.Common)
+	now := archive.AskStarts(ctx, c.cluster, c.options.RunOptions)
 	restarted := c.starts.AllEnded(now)
 	if len(now) > 0 {
 		c.starts = now

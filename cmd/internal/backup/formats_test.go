@@ -33,7 +33,7 @@ func TestEveryFormatRestores(t *testing.T) {
 		} {
 			require.Equal(t, []string{"full", "incremental"}[i]+" complete", infos[i].Kind+" "+infos[i].State)
 			into, o := newModel("new", 1, 1), restoringAll()
-			o.Common, o.At, o.Tokens, o.Control = common, infos[i].Moment, format > 1, newControl()
+			o.RunOptions, o.At, o.Tokens, o.Control = common, infos[i].Moment, format > 1, newControl()
 			result, err := readback.Restore(t.Context(), into, from, o)
 			require.NoError(t, err)
 			require.Equal(t, want, into.values())
@@ -66,7 +66,7 @@ func TestStreamContinuesEveryFormat(t *testing.T) {
 		require.NoError(t, err)
 		for at, want := range map[time.Time]map[string]string{{}: c.values(), infos[1].Moment: {"changed": "new", "added": "later", "typed": "\xfe"}} {
 			into, r := newModel(c.id, 1, 1), restoringAll()
-			r.Common, r.At = o.Common, at
+			r.RunOptions, r.At = o.RunOptions, at
 			_, err = readback.Restore(ctx, into, to, r)
 			require.NoError(t, err)
 			require.Equal(t, want, into.values())

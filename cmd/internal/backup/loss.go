@@ -27,7 +27,7 @@ type end struct {
 func (r *taker) ends(ctx context.Context, c *archive.Catalog) (all []end, err error) {
 	proven := r.atCut != nil && r.atCut.continuous.begun() // each cut of a period continues the one before
 	if !proven && len(c.Sizes.Folders()) > 0 {
-		if c, err = archive.ReadCatalog(ctx, r.target, r.Common, time.Time{}); err != nil {
+		if c, err = archive.ReadCatalog(ctx, r.target, r.RunOptions, time.Time{}); err != nil {
 			return nil, err
 		}
 	}

@@ -21,7 +21,7 @@ type history struct {
 	c      *model
 	to     *memory
 	take   TakeOptions
-	common archive.Common
+	common archive.RunOptions
 
 	snapshots []disks
 	taken     []*Taken // that have ended without an error, in order
@@ -224,7 +224,7 @@ func (h *history) checkPeriods() (checked int) {
 			continue
 		}
 		into, o := newModel("source", 1, 1), restoringAll()
-		o.Common, o.At, o.BatchKeys = h.common, moment, 0
+		o.RunOptions, o.At, o.BatchKeys = h.common, moment, 0
 		result, err := readback.Restore(h.t.Context(), into, h.to, o)
 		if err != nil {
 			require.ErrorContains(h.t, err, "a clock was wrong")
@@ -247,7 +247,7 @@ func (h *history) keysAt(moment time.Time) map[string]string {
 // read restores a backup into an empty cluster.
 func (h *history) read(at time.Time) map[string]string {
 	into, o := newModel("source", 1, 1), restoringAll()
-	o.Common, o.At, o.BatchKeys = h.common, at, 0
+	o.RunOptions, o.At, o.BatchKeys = h.common, at, 0
 	_, err := readback.Restore(h.t.Context(), into, h.to, o)
 	require.NoError(h.t, err)
 	return into.values()
@@ -259,7 +259,7 @@ func (h *history) restore() {
 		return
 	}
 	o := restoringAll()
-	o.Common, o.Prefix, o.ToPrefix, o.Merge, o.BatchKeys = h.common, []byte("a/"), []byte("a/"), true, 2
+	o.RunOptions, o.Prefix, o.ToPrefix, o.Merge, o.BatchKeys = h.common, []byte("a/"), []byte("a/"), true, 2
 	o.At, o.Overwrite = h.taken[max(len(h.taken)-1-h.c.random.IntN(2), 0)].Moment, h.chance(2)
 	if note := h.c.notes["a/"]; note != nil {
 		o.At = time.Time{}

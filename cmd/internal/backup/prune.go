@@ -24,7 +24,7 @@ type Pruned struct {
 
 // pruner deletes backups. It writes nothing before it has deleted, so it works in a full target. A backup may run beside it.
 type pruner struct {
-	archive.Common
+	archive.RunOptions
 	target target.Target
 	notes  func() (*kringv1.BackupNotes, error) // nil: there is no cluster to ask
 	own    *writer                              // of the backup that this process has just completed; nil: none
@@ -40,7 +40,7 @@ type pruner struct {
 
 // Prune deletes the backups that keep does not keep, and the files that no backup needs. It spares held moments, and the backups of
 // unfinished restores. c may be nil: only the target then says which those are. The result is valid also with an error.
-func Prune(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, keep Retention, dryRun bool) (*Pruned, error) {
+func Prune(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, keep Retention, dryRun bool) (*Pruned, error) {
 	if keep.KeepsAll() {
 		return new(Pruned), errors.New("no rule says which backups stay")
 	}
@@ -50,7 +50,7 @@ func Prune(ctx context.Context, c archive.Cluster, t target.Target, o archive.Co
 }
 
 // Delete is Prune for the backup of one moment. It refuses the last intact backup, and one that a restore needs.
-func Delete(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, moment time.Time, dryRun bool) (*Pruned, error) {
+func Delete(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, moment time.Time, dryRun bool) (*Pruned, error) {
 	p := newPruner(ctx, c, t, o, dryRun)
 	p.strict = true
 	return &p.result, p.run(ctx, func(context.Context) ([]*archive.Summary, error) {
@@ -64,7 +64,7 @@ func Delete(ctx context.Context, c archive.Cluster, t target.Target, o archive.C
 }
 
 // DeleteUnfinished deletes the backup that was interrupted. If it is running, it stops.
-func DeleteUnfinished(ctx context.Context, t target.Target, o archive.Common, dryRun bool) (_ *Pruned, err error) {
+func DeleteUnfinished(ctx context.Context, t target.Target, o archive.RunOptions, dryRun bool) (_ *Pruned, err error) {
 	p := newPruner(ctx, nil, t, o, dryRun)
 	if p.catalog, err = archive.ReadCatalog(ctx, t, o, time.Time{}); err != nil {
 		return &p.result, err
@@ -93,8 +93,8 @@ func (p *pruner) stopBackup(ctx context.Context) (err error) {
 	return err
 }
 
-func newPruner(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, dryRun bool) *pruner {
-	p := &pruner{Common: o, target: t, result: Pruned{Target: t.String(), DryRun: dryRun, Deleted: []time.Time{}}}
+func newPruner(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, dryRun bool) *pruner {
+	p := &pruner{RunOptions: o, target: t, result: Pruned{Target: t.String(), DryRun: dryRun, Deleted: []time.Time{}}}
 	if c != nil {
 		p.notes = archive.NoteOnce(ctx, c, &kringv1.NoteBackupRequest{})
 	}
@@ -103,7 +103,7 @@ func newPruner(ctx context.Context, c archive.Cluster, t target.Target, o archiv
 
 // run deletes the backups that choose returns. It calls choose again if it finds that a backup is not intact.
 func (p *pruner) run(ctx context.Context, choose func(context.Context) ([]*archive.Summary, error)) (err error) {
-	if p.catalog, err = archive.ReadCatalog(ctx, p.target, p.Common, time.Time{}); err != nil {
+	if p.catalog, err = archive.ReadCatalog(ctx, p.target, p.RunOptions, time.Time{}); err != nil {
 		return err
 	}
 	doomed, err := p.plan(ctx, choose)
@@ -154,7 +154,7 @@ func (p *pruner) plan(ctx context.Context, choose func(context.Context) ([]*arch
 		if err != nil {
 			return nil, err
 		}
-		problems, err := p.catalog.ReadFiles(ctx, p.Common, files)
+		problems, err := p.catalog.ReadFiles(ctx, p.RunOptions, files)
 		if err != nil || len(problems) == 0 {
 			return doomed, err
 		}

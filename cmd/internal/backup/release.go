@@ -27,12 +27,12 @@ type earlyRelease struct {
 // one, or any time from there to the next backup. Release may be repeated.
 //
 // The cluster may be nil. Release needs it only for a loss that no backup has recorded yet, and to update its status.
-func Release(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common, moment time.Time) (bool, error) {
+func Release(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions, moment time.Time) (bool, error) {
 	catalog, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return false, err
 	}
-	r := newTaker(ctx, c, t, TakeOptions{Common: o})
+	r := newTaker(ctx, c, t, TakeOptions{RunOptions: o})
 	if last := catalog.Last(); last != nil {
 		r.id = last.Cluster
 	}

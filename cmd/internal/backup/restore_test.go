@@ -15,7 +15,7 @@ import (
 )
 
 func restoringAll() readback.RestoreOptions {
-	return readback.RestoreOptions{Common: quiet, Versions: readback.VersionsAuto, Timeout: time.Hour, BatchKeys: 4}
+	return readback.RestoreOptions{RunOptions: quiet, Versions: readback.VersionsAuto, Timeout: time.Hour, BatchKeys: 4}
 }
 
 func TestRestoreCutOffAtEveryCall(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 
 // TakeOptions are the options of Take.
 type TakeOptions struct {
-	archive.Common
+	archive.RunOptions
 	Full       bool             // use no file of an earlier backup
 	Keep       Retention        // the zero value deletes nothing
 	PublicKeys crypt.PublicKeys // to encrypt to
@@ -94,7 +94,7 @@ func Take(ctx context.Context, c archive.Cluster, t target.Target, o TakeOptions
 	for _, l := range w.m.Losses {
 		o.Say(fmt.Sprintf("warning: %s. Pruning keeps that moment, and standbys stop there. %s", l, l.Advice(t.String())))
 	}
-	before.AdjustBarriers(ctx, w.m.Moment, o.Common)
+	before.AdjustBarriers(ctx, w.m.Moment, o.RunOptions)
 	err = r.cleanUp(ctx, w)
 	return &Taken{Summary: w.m.Summary(), Target: t.String(), HeldMicros: at.GetHeldMicros(), Deleted: r.deleted}, err
 }
@@ -128,7 +128,7 @@ func look(ctx context.Context, c archive.Cluster, t target.Target, o *TakeOption
 	if err != nil {
 		return nil, nil, err
 	}
-	backups, err := archive.ReadManifests(ctx, t, o.Common, sizes, time.UnixMilli(at.GetUnixMillis()))
+	backups, err := archive.ReadManifests(ctx, t, o.RunOptions, sizes, time.UnixMilli(at.GetUnixMillis()))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -160,7 +160,7 @@ func (r *taker) begin(ctx context.Context) (*writer, *archive.Catalog, error) {
 			return nil, nil, err
 		}
 	}
-	r.starts, w.checkpoint = archive.AskStarts(ctx, r.cluster, r.Common), archive.Checkpoints.Newest(backups.Sizes)
+	r.starts, w.checkpoint = archive.AskStarts(ctx, r.cluster, r.RunOptions), archive.Checkpoints.Newest(backups.Sizes)
 	r.losses = backups.Held()
 	if w.m, err = r.chooseBase(ctx, backups); err != nil {
 		return nil, nil, err
@@ -234,7 +234,7 @@ func (r *taker) prune(ctx context.Context, finished *writer) error {
 	if r.Keep.KeepsAll() {
 		return nil
 	}
-	p := &pruner{Common: r.Common, target: r.target, notes: r.notes, own: finished, keep: r.Keep, grace: r.grace}
+	p := &pruner{RunOptions: r.RunOptions, target: r.target, notes: r.notes, own: finished, keep: r.Keep, grace: r.grace}
 	if finished == nil {
 		p.Say = func(string) {}
 	}

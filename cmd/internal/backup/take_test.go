@@ -16,9 +16,9 @@ import (
 	"github.com/kringdb/kring/ring"
 )
 
-var quiet = archive.Common{Parallel: 1, Say: func(string) {}, Progress: func(string, int64, int64) {}}
+var quiet = archive.RunOptions{Parallel: 1, Say: func(string) {}, Progress: func(string, int64, int64) {}}
 
-func taking() TakeOptions { return TakeOptions{Common: quiet, fileBytes: 500} }
+func taking() TakeOptions { return TakeOptions{RunOptions: quiet, fileBytes: 500} }
 
 func take(t *testing.T, c *model, to *memory) *Taken {
 	t.Helper()

@@ -185,7 +185,7 @@ func (a *applier) raiseVersions(ctx context.Context) ([]uint64, error) {
 	if err != nil || slices.Min(before) >= a.highest+versionRoom/2 {
 		return before, err
 	}
-	if err := readback.RaiseVersions(ctx, a.cluster, a.Common, a.highest+versionRoom, a.Timeout); err != nil {
+	if err := readback.RaiseVersions(ctx, a.cluster, a.RunOptions, a.highest+versionRoom, a.Timeout); err != nil {
 		return nil, fmt.Errorf("cannot raise the versions, which needs all nodes: %w", err)
 	}
 	if err := a.report(ctx, false); err != nil { // the coordinators count that as a recovery

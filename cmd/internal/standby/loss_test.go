@@ -159,9 +159,9 @@ func TestRestoreOfAStandbysBackupNamesTheMomentOfItsKeys(t *testing.T) {
 		stalled := time.Now()
 		pass(time.Hour)
 		c := &process{site: p.standby}
-		taken, err := backup.Take(t.Context(), c, reached{p.standby.target, c}, backup.TakeOptions{Common: c.common("backup")})
+		taken, err := backup.Take(t.Context(), c, reached{p.standby.target, c}, backup.TakeOptions{RunOptions: c.common("backup")})
 		require.NoError(t, err)
-		o := readback.RestoreOptions{Common: c.common("restore"), At: taken.Moment, Merge: true, DryRun: true, Versions: readback.VersionsKeep}
+		o := readback.RestoreOptions{RunOptions: c.common("restore"), At: taken.Moment, Merge: true, DryRun: true, Versions: readback.VersionsKeep}
 		result, err := readback.Restore(t.Context(), counting{c}, reached{p.standby.target, c}, o)
 		require.NoError(t, err)
 		require.WithinDuration(t, stalled, result.Moment, 20*time.Second)

@@ -36,7 +36,7 @@ type Source interface {
 
 // Options are the options of Follow and Promote.
 type Options struct {
-	archive.Common
+	archive.RunOptions
 	Target  string        // the location of the source
 	Timeout time.Duration // for copies to catch up after versions were raised
 }

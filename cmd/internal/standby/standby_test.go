@@ -298,7 +298,7 @@ func TestHalfAppliedStandbyOpensOnlyIfAbandoned(t *testing.T) {
 		require.NoError(t, err)
 		_, err = h.leave(t.Context(), ring.FenceOpen, false)
 		require.ErrorContains(t, err, "not those of one moment")
-		_, err = backup.Take(t.Context(), c, reached{p.standby.target, c}, backup.TakeOptions{Common: c.common("backup")})
+		_, err = backup.Take(t.Context(), c, reached{p.standby.target, c}, backup.TakeOptions{RunOptions: c.common("backup")})
 		require.ErrorContains(t, err, "not those of one moment")
 		require.False(t, p.mustPromote(PromoteOptions{Abandon: true}).Exact)
 	})

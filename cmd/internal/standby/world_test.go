@@ -50,7 +50,7 @@ var compressed sync.Once
 func compressOnce(t *testing.T) {
 	p := &process{site: newWorld(t, 0).newSite("first", 1, ring.NewestLevel)}
 	o, to := p.common("backup"), reached{p.target, p}
-	_, err := backup.Take(t.Context(), p, to, backup.TakeOptions{Common: o})
+	_, err := backup.Take(t.Context(), p, to, backup.TakeOptions{RunOptions: o})
 	require.NoError(t, err)
 	_, err = readback.Verify(t.Context(), to, o)
 	require.NoError(t, err)
@@ -167,8 +167,8 @@ func (j *job) kill() {
 	}
 }
 
-func (p *process) common(name string) archive.Common {
-	return archive.Common{Parallel: 2, Progress: func(string, int64, int64) {}, Say: func(text string) {
+func (p *process) common(name string) archive.RunOptions {
+	return archive.RunOptions{Parallel: 2, Progress: func(string, int64, int64) {}, Say: func(text string) {
 		if !p.dead.Load() {
 			p.locked(func() { p.notef("%s of %s: %s", name, p.id, text) })
 		}
@@ -191,15 +191,15 @@ func supervised(say func(string), command func(context.Context) error) func(cont
 func (s *site) startBackup(keep backup.Retention, every time.Duration, reader bool) *job {
 	p := &process{site: s, reader: reader}
 	o := backup.ContinuousOptions{
-		TakeOptions: backup.TakeOptions{Common: p.common("backup"), Keep: keep, Control: control{p: p}},
+		TakeOptions: backup.TakeOptions{RunOptions: p.common("backup"), Keep: keep, Control: control{p: p}},
 		Every:       every, OnBegin: func(string) {}, OnTaken: func(*backup.Taken, time.Duration) {},
 	}
 	return s.start(p, supervised(o.Say, func(ctx context.Context) error { return backup.Continuous(ctx, p, reached{s.target, p}, o) }))
 }
 
 func (p *process) options(name string, from *bucket) (Source, Options) {
-	o := Options{Common: p.common(name), Target: from.name, Timeout: time.Minute}
-	return readback.NewTail(reached{from, p}, o.Common), o
+	o := Options{RunOptions: p.common(name), Target: from.name, Timeout: time.Minute}
+	return readback.NewTail(reached{from, p}, o.RunOptions), o
 }
 
 func (s *site) follow(ctx context.Context, p *process, from *bucket) error {

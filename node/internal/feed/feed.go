@@ -138,15 +138,14 @@ func (s *Server) Serve(stream feedStream, caller Caller) error {
 	if err := s.CheckCluster(stream.Context()); err != nil {
 		return err
 	}
-	history, ok := s.Store.(store.Historian)
-	if !ok {
+	if s.Abilities.Historian == nil {
 		return kverr.ToGRPC(ErrNoHistory)
 	}
 	if !s.Formed() {
 		return kverr.ToGRPC(wire.ErrNoMap)
 	}
 	f := &feed{
-		server: s, history: history, stream: stream, caller: caller, gateway: guard.FromGateway(stream.Context()),
+		server: s, history: s.Abilities.Historian, stream: stream, caller: caller, gateway: guard.FromGateway(stream.Context()),
 		changed: make(chan struct{}, 1), followed: make(map[ring.PartitionID]*cursor),
 	}
 	if !s.add(f) {

@@ -38,7 +38,7 @@ func NewBackups(c *rest.Client, dir string) (*Backups, error) {
 
 // BackUpAndRestore implements faults.Backups. It restores into memory, so that no fault can interrupt the restore.
 func (b *Backups) BackUpAndRestore(ctx context.Context, prefix string) (map[string]string, error) {
-	if _, err := backup.Take(ctx, b.cluster, b.target, backup.TakeOptions{Common: quiet(backupParallel), Keep: backup.Retention{Last: 1}}); err != nil {
+	if _, err := backup.Take(ctx, b.cluster, b.target, backup.TakeOptions{RunOptions: quiet(backupParallel), Keep: backup.Retention{Last: 1}}); err != nil {
 		return nil, err
 	}
 	return b.values(ctx, prefix)
@@ -57,13 +57,13 @@ func (b *Backups) values(ctx context.Context, prefix string) (map[string]string,
 func (b *Backups) Restore(ctx context.Context, prefix string) (map[string][]*kringv1.BackupRecord, error) {
 	into := &memoryCluster{records: make(map[string][]*kringv1.BackupRecord)}
 	_, err := readback.Restore(ctx, into, b.target, readback.RestoreOptions{
-		Common: quiet(1), Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: readback.VersionsKeep, // a memoryCluster takes one batch at a time
+		RunOptions: quiet(1), Prefix: []byte(prefix), ToPrefix: []byte(prefix), Versions: readback.VersionsKeep, // a memoryCluster takes one batch at a time
 	})
 	return into.records, err
 }
 
-func quiet(parallel int) archive.Common {
-	return archive.Common{Parallel: parallel, Say: func(string) {}, Progress: func(string, int64, int64) {}}
+func quiet(parallel int) archive.RunOptions {
+	return archive.RunOptions{Parallel: parallel, Say: func(string) {}, Progress: func(string, int64, int64) {}}
 }
 
 // memoryCluster is an empty cluster that receives a restore.

@@ -44,7 +44,7 @@ func (s *Stream) Close() {
 
 func (s *Stream) run(ctx context.Context) {
 	o := backup.ContinuousOptions{Every: time.Minute, OnBegin: func(string) {}, OnTaken: func(*backup.Taken, time.Duration) {}}
-	o.Common, o.Keep = quiet(backupParallel), backup.Retention{Last: 2}
+	o.RunOptions, o.Keep = quiet(backupParallel), backup.Retention{Last: 2}
 	o.Say = func(text string) { s.logger.Info("the stream says: " + text) }
 	for backoff.Pause(ctx, time.Second) {
 		err := backup.Continuous(ctx, s.cluster, s.target, o)

@@ -27,7 +27,7 @@ func (c *Catalog) setAsideBarriers(ctx context.Context) {
 }
 
 // AdjustBarriers adds or removes the barrier after a backup was added to c.
-func (c *Catalog) AdjustBarriers(ctx context.Context, added time.Time, o Common) {
+func (c *Catalog) AdjustBarriers(ctx context.Context, added time.Time, o RunOptions) {
 	all := c.Sizes.Moments()
 	if len(all) == 0 || added.After(all[len(all)-1]) {
 		for _, name := range c.Barriers {

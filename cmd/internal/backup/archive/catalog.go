@@ -105,7 +105,7 @@ type Catalog struct {
 
 // ReadCatalog lists a target and reads its manifests. If near is not zero and the target has no continuous backup, it reads only those
 // around that time. A continuous backup may have begun at any backup, however many were taken beside it since.
-func ReadCatalog(ctx context.Context, t target.Target, o Common, near time.Time) (*Catalog, error) {
+func ReadCatalog(ctx context.Context, t target.Target, o RunOptions, near time.Time) (*Catalog, error) {
 	sizes, err := List(ctx, t)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func ReadCatalog(ctx context.Context, t target.Target, o Common, near time.Time)
 
 // ReadManifests reads the manifests of a listing. If near is not zero, it reads only the newest ones, and the newest up to
 // that time. Such a catalog may lack chains. If a clock was wrong, it reads all, because any of them may be the last one.
-func ReadManifests(ctx context.Context, t target.Target, o Common, sizes Listing, near time.Time) (*Catalog, error) {
+func ReadManifests(ctx context.Context, t target.Target, o RunOptions, sizes Listing, near time.Time) (*Catalog, error) {
 	c := &Catalog{Target: t, Sizes: sizes}
 	c.setAsideBarriers(ctx)
 	wanted := sizes.Moments()

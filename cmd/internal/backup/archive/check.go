@@ -17,7 +17,7 @@ func (i *Summary) Files() []File {
 
 // ReadFiles checks the checksums of data files, and marks those that are damaged. It returns the problem of each file
 // that has one.
-func (c *Catalog) ReadFiles(ctx context.Context, o Common, files []File) (map[File]error, error) {
+func (c *Catalog) ReadFiles(ctx context.Context, o RunOptions, files []File) (map[File]error, error) {
 	found := make([]error, len(files))
 	var p TimeoutBudget
 	var done atomic.Int64

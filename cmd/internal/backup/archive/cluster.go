@@ -42,7 +42,7 @@ func NoteOnce(ctx context.Context, c Cluster, req *kringv1.NoteBackupRequest) fu
 type Starts []string
 
 // AskStarts returns the processes of the nodes. It only prints an error, because a backup needs no coordinators.
-func AskStarts(ctx context.Context, c Cluster, o Common) Starts {
+func AskStarts(ctx context.Context, c Cluster, o RunOptions) Starts {
 	limited, cancel := context.WithTimeout(ctx, NoteTimeout)
 	defer cancel()
 	s, err := c.Starts(limited)
@@ -60,8 +60,8 @@ func (s Starts) Survive(later Starts) bool {
 // AllEnded reports whether it is known that no process has run from then until later.
 func (s Starts) AllEnded(later Starts) bool { return len(s) > 0 && len(later) > 0 && !s.Survive(later) }
 
-// Common has the options of all operations. The functions must be set, and are called concurrently.
-type Common struct {
+// RunOptions has the options of all operations. The functions must be set, and are called concurrently.
+type RunOptions struct {
 	Parallel int                                   // partitions or files at a time
 	Say      func(text string)                     // tells the operator something
 	Progress func(phase string, done, total int64) // in a unit that depends on the phase

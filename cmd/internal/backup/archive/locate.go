@@ -34,7 +34,7 @@ type finding struct {
 
 // Locate returns the newest point that is not after at. A zero at means the newest of all. The catalog must have been read
 // near at.
-func (c *Catalog) Locate(ctx context.Context, at time.Time, o Common) (Point, error) {
+func (c *Catalog) Locate(ctx context.Context, at time.Time, o RunOptions) (Point, error) {
 	newest, refusal := c.choose(at, o)
 	alone := Point{Moment: newest, Backup: newest}
 	if c.Last() == nil || refusal == nil && newest.Equal(at) {
@@ -117,7 +117,7 @@ func (c *Catalog) find(ctx context.Context, ch Chain, at time.Time) (found findi
 
 // choose returns the moment of the newest backup that is not after at. A zero at means the one that was taken last. The
 // catalog must have been read near at.
-func (c *Catalog) choose(at time.Time, o Common) (time.Time, error) {
+func (c *Catalog) choose(at time.Time, o RunOptions) (time.Time, error) {
 	all := c.Sizes.Moments()
 	switch ahead := time.Until(at); {
 	case c.Last() == nil:

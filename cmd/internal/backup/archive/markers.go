@@ -59,7 +59,7 @@ func SecondLook(check func() error) error {
 
 // MarkDamage keeps later backups from building on the file that err names. It does nothing if err is no damage, or
 // is about a segment or a temporary file.
-func MarkDamage(ctx context.Context, t target.Target, o Common, err error) {
+func MarkDamage(ctx context.Context, t target.Target, o RunOptions, err error) {
 	var d *damage
 	if !errors.As(err, &d) || strings.Contains(d.file, "/") {
 		return

@@ -17,7 +17,7 @@ import (
 
 // ChangesOptions are the options of Changes.
 type ChangesOptions struct {
-	archive.Common
+	archive.RunOptions
 	Prefix       []byte
 	Exact        bool // Prefix is a whole key
 	Deletes      bool // omit the writes
@@ -35,7 +35,7 @@ type Change struct {
 // Changes calls visit for the changes of some keys between two times, ordered by their moments. It says which parts of that
 // time the continuous backup lacks. It returns the last moment that it has read.
 func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(Change) error) (time.Time, error) {
-	c, err := archive.ReadCatalog(ctx, t, o.Common, time.Time{})
+	c, err := archive.ReadCatalog(ctx, t, o.RunOptions, time.Time{})
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -55,7 +55,7 @@ func Changes(ctx context.Context, t target.Target, o ChangesOptions, visit func(
 		case ch.Base.Moment.After(reached) && !sameCut(ch.Base.Moment, reached):
 			o.Say(fmt.Sprintf("warning: the changes between %s and %s are not in the continuous backup", archive.Stamp(reached), archive.Stamp(ch.Base.Moment)))
 		}
-		r := replay{Common: o.Common, catalog: c, chain: ch, from: o.Since.UnixMilli() + 1}
+		r := replay{RunOptions: o.RunOptions, catalog: c, chain: ch, from: o.Since.UnixMilli() + 1}
 		r.ends = func(n archive.SegmentName) bool { return !n.Partial && n.Moment >= o.Until.UnixMilli() }
 		r.visit = func(n archive.SegmentName, pages []archive.LogPage) error { return o.visitPages(n, pages, visit) }
 		err := r.run(ctx)

@@ -14,7 +14,7 @@ import (
 
 // List describes the backups in a target, in the order in which they were taken. It checks the manifests, and the sizes
 // of the other files.
-func List(ctx context.Context, t target.Target, o archive.Common) ([]archive.Summary, error) {
+func List(ctx context.Context, t target.Target, o archive.RunOptions) ([]archive.Summary, error) {
 	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err
@@ -22,7 +22,7 @@ func List(ctx context.Context, t target.Target, o archive.Common) ([]archive.Sum
 	return describe(ctx, c, o), nil
 }
 
-func describe(ctx context.Context, c *archive.Catalog, o archive.Common) []archive.Summary {
+func describe(ctx context.Context, c *archive.Catalog, o archive.RunOptions) []archive.Summary {
 	infos := make([]archive.Summary, 0, len(c.Backups)+1)
 	for _, info := range c.Backups {
 		infos = append(infos, *info)
@@ -39,7 +39,7 @@ func describe(ctx context.Context, c *archive.Catalog, o archive.Common) []archi
 
 // Verify is List, and also checks every byte of the data files. Then it reads the newest complete backup as a restore
 // does, and counts its keys. It marks damaged files in the target, and removes the marks of files that are intact again.
-func Verify(ctx context.Context, t target.Target, o archive.Common) ([]archive.Summary, error) {
+func Verify(ctx context.Context, t target.Target, o archive.RunOptions) ([]archive.Summary, error) {
 	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func Verify(ctx context.Context, t target.Target, o archive.Common) ([]archive.S
 }
 
 // verifyFiles judges each backup by its files, whatever earlier checks have found in those.
-func verifyFiles(ctx context.Context, c *archive.Catalog, o archive.Common) error {
+func verifyFiles(ctx context.Context, c *archive.Catalog, o archive.RunOptions) error {
 	unmarked := maps.Clone(c.Sizes)
 	var files []archive.File
 	seen := make(map[archive.File]bool)
@@ -100,7 +100,7 @@ func verifyFiles(ctx context.Context, c *archive.Catalog, o archive.Common) erro
 }
 
 // countKeys sets Keys or a problem. It returns an error only if ctx has ended.
-func countKeys(ctx context.Context, i *archive.Summary, t target.Target, o archive.Common) error {
+func countKeys(ctx context.Context, i *archive.Summary, t target.Target, o archive.RunOptions) error {
 	if i.Encrypted && o.SecretKeys.Empty() {
 		o.Say("all checksums are checked. To also decrypt the newest backup and count its keys, give --decrypt-with")
 		return nil
@@ -129,7 +129,7 @@ func countKeys(ctx context.Context, i *archive.Summary, t target.Target, o archi
 }
 
 // Held returns the losses in a target that no operator has released, oldest first.
-func Held(ctx context.Context, t target.Target, o archive.Common) ([]archive.Loss, error) {
+func Held(ctx context.Context, t target.Target, o archive.RunOptions) ([]archive.Loss, error) {
 	c, err := archive.ReadCatalog(ctx, t, o, time.Time{})
 	if err != nil {
 		return nil, err

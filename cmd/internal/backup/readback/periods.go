@@ -26,7 +26,7 @@ type Period struct {
 
 // Periods returns the periods in a target, in the order in which they were saved. It checks that no segment is missing. With
 // verify, it also reads every segment, and renews the marks of damaged ones.
-func Periods(ctx context.Context, t target.Target, o archive.Common, verify bool) ([]Period, error) {
+func Periods(ctx context.Context, t target.Target, o archive.RunOptions, verify bool) ([]Period, error) {
 	all := []Period{}
 	if sizes, err := archive.List(ctx, t); err != nil || len(sizes.Folders()) == 0 {
 		return all, err
@@ -62,7 +62,7 @@ func Periods(ctx context.Context, t target.Target, o archive.Common, verify bool
 func sameCut(a, b time.Time) bool { return a.Sub(b).Abs() <= time.Millisecond }
 
 // periodsOf returns the periods of a chain, up to its first problem.
-func periodsOf(ctx context.Context, c *archive.Catalog, o archive.Common, ch archive.Chain, verify bool, p *archive.TimeoutBudget) ([]Period, error) {
+func periodsOf(ctx context.Context, c *archive.Catalog, o archive.RunOptions, ch archive.Chain, verify bool, p *archive.TimeoutBudget) ([]Period, error) {
 	all, problem, lastGood := []Period{{From: ch.Base.Moment, To: ch.Base.Moment, State: archive.Complete, Follows: ch.Base.Follows}}, ch.Base.Err, ch.Base.Moment
 	if problem == nil && verify {
 		c, lastGood, problem = verifySegments(ctx, c, o, ch)
@@ -96,11 +96,11 @@ func periodsOf(ctx context.Context, c *archive.Catalog, o archive.Common, ch arc
 
 // verifySegments reads the segments of a chain, whatever earlier checks have found, and removes the marks of intact ones. It
 // returns the catalog with only the mark that it has set, the last good moment, and the problem after that.
-func verifySegments(ctx context.Context, c *archive.Catalog, o archive.Common, ch archive.Chain) (*archive.Catalog, time.Time, error) {
+func verifySegments(ctx context.Context, c *archive.Catalog, o archive.RunOptions, ch archive.Chain) (*archive.Catalog, time.Time, error) {
 	checked := *c
 	checked.Sizes = maps.Clone(c.Sizes)
 	maps.DeleteFunc(checked.Sizes, func(name string, _ int64) bool { return strings.HasPrefix(name, archive.DamagedSegmentPrefix) })
-	r := replay{Common: o, catalog: &checked, chain: ch, sealed: ch.Base.Encrypted && o.SecretKeys.Empty()}
+	r := replay{RunOptions: o, catalog: &checked, chain: ch, sealed: ch.Base.Encrypted && o.SecretKeys.Empty()}
 	r.visit = func(n archive.SegmentName, _ []archive.LogPage) error {
 		if !c.Sizes.Has(n.DamageMarker()) {
 			return nil

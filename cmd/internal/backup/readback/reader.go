@@ -43,7 +43,7 @@ type block struct {
 }
 
 // newReader reads the indexes of a backup.
-func newReader(ctx context.Context, t target.Target, m *archive.Manifest, prefix []byte, o archive.Common) (*reader, error) {
+func newReader(ctx context.Context, t target.Target, m *archive.Manifest, prefix []byte, o archive.RunOptions) (*reader, error) {
 	unpack := m.Unpacker(o.SecretKeys)
 	indexes := make([][]archive.Page, len(m.Files))
 	err := archive.InParallel(ctx, o.Parallel, len(m.Files), func(ctx context.Context, i int) error {
@@ -125,7 +125,7 @@ func (r *reader) read(ctx context.Context, p *archive.Page) ([]record, error) {
 
 // count reads and checks all keys. It returns their number in each partition. A large collection is one key: its pages and
 // its anchor do not count.
-func (r *reader) count(ctx context.Context, o archive.Common, check func(*record) error) ([]int64, error) {
+func (r *reader) count(ctx context.Context, o archive.RunOptions, check func(*record) error) ([]int64, error) {
 	counts := make([]int64, len(r.layers))
 	var done atomic.Int64
 	return counts, archive.InParallel(ctx, o.Parallel, len(counts), func(ctx context.Context, i int) error {

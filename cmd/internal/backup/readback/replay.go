@@ -13,7 +13,7 @@ import (
 
 // replay reads the segments after a backup, in order.
 type replay struct {
-	archive.Common
+	archive.RunOptions
 	catalog *archive.Catalog
 	chain   archive.Chain
 	sealed  bool                                                       // check only what needs no secret key; visit gets no pages
@@ -30,7 +30,7 @@ type replay struct {
 
 // run returns an interruption if a segment is missing or damaged.
 func (r *replay) run(ctx context.Context) error {
-	r.reader = segmentReader{Common: r.Common, target: r.catalog.Target, base: r.chain.Base.Manifest, sealed: r.sealed, seqs: make(map[uint32]uint64)}
+	r.reader = segmentReader{RunOptions: r.RunOptions, target: r.catalog.Target, base: r.chain.Base.Manifest, sealed: r.sealed, seqs: make(map[uint32]uint64)}
 	r.lastGood = r.chain.Base.Moment
 	for id, p := range r.chain.Base.Manifest.Partitions {
 		r.reader.seqs[uint32(id)] = p.Seq

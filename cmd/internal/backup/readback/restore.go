@@ -20,7 +20,7 @@ import (
 
 // RestoreOptions are the options of Restore.
 type RestoreOptions struct {
-	archive.Common
+	archive.RunOptions
 	At        time.Time // use the newest moment up to this time; zero: that of an unfinished restore, or the newest
 	FailOnGap bool      // refuse a moment long before At, unless no key has changed in between
 	Prefix    []byte    // of the keys in the backup
@@ -188,7 +188,7 @@ func (r *restoring) prepare(ctx context.Context) ([]int64, error) {
 	case raise && r.DryRun:
 		r.Say("the restore would first raise the versions of this cluster")
 	case raise:
-		if err := RaiseVersions(ctx, r.cluster, r.Common, r.m.HighestVersion(), r.Timeout); err != nil {
+		if err := RaiseVersions(ctx, r.cluster, r.RunOptions, r.m.HighestVersion(), r.Timeout); err != nil {
 			return nil, fmt.Errorf("%w\nThe versions are not raised yet. Raising needs an administrator and all nodes: run the command "+
 				"again with those, or give --versions keep (old ETags may match)", err)
 		}
@@ -202,10 +202,10 @@ func (r *restoring) open(ctx context.Context) (err error) {
 	if near.IsZero() {
 		near = time.Now()
 	}
-	if r.catalog, err = archive.ReadCatalog(ctx, r.target, r.Common, near); err != nil {
+	if r.catalog, err = archive.ReadCatalog(ctx, r.target, r.RunOptions, near); err != nil {
 		return err
 	}
-	if r.point, err = r.catalog.Locate(ctx, r.At, r.Common); err != nil {
+	if r.point, err = r.catalog.Locate(ctx, r.At, r.RunOptions); err != nil {
 		return err
 	}
 	notes, err := r.cluster.Note(ctx, &kringv1.NoteBackupRequest{})
@@ -251,12 +251,12 @@ func (r *restoring) count(ctx context.Context) (counts []int64, err error) {
 	}
 	err = archive.SecondLook(func() (err error) {
 		if r.reader, err = r.newReader(ctx, r.Prefix); err == nil {
-			counts, err = r.reader.count(ctx, r.Common, r.checkKey)
+			counts, err = r.reader.count(ctx, r.RunOptions, r.checkKey)
 		}
 		return err
 	})
 	if r.m.CheckListing(r.catalog.Sizes) == nil {
-		archive.MarkDamage(ctx, r.target, r.Common, err)
+		archive.MarkDamage(ctx, r.target, r.RunOptions, err)
 	}
 	return counts, err
 }

@@ -44,7 +44,7 @@ func (r *restoring) load(ctx context.Context, counts []int64, result *Restored) 
 		*result = l.result
 		return err
 	}
-	for before := archive.AskStarts(ctx, r.cluster, r.Common); ; {
+	for before := archive.AskStarts(ctx, r.cluster, r.RunOptions); ; {
 		l := r.newLoader(counts, result)
 		stop := l.report(ctx)
 		err := l.write(ctx, counts)
@@ -52,7 +52,7 @@ func (r *restoring) load(ctx context.Context, counts []int64, result *Restored) 
 		if err != nil {
 			return l.interrupted(ctx, err)
 		}
-		after := archive.AskStarts(ctx, r.cluster, r.Common)
+		after := archive.AskStarts(ctx, r.cluster, r.RunOptions)
 		if !before.AllEnded(after) {
 			*result = l.result
 			break

@@ -70,7 +70,7 @@ func (r *restoring) note(ctx context.Context, done int, finished bool) error {
 // reports whether that has worked.
 func (r *restoring) succeed(ctx context.Context) bool {
 	var marker string
-	now, err := archive.ReadCatalog(ctx, r.target, r.Common, time.Now())
+	now, err := archive.ReadCatalog(ctx, r.target, r.RunOptions, time.Now())
 	if err == nil {
 		marker, err = now.SuccessorMarker(ctx, r.id)
 	}

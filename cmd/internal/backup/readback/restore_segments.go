@@ -17,7 +17,7 @@ func (r *restoring) locateExactly(ctx context.Context, moment time.Time) (archiv
 	if r.catalog.Sizes.Has(archive.ManifestName(moment)) {
 		return archive.Point{Moment: moment.UTC(), Backup: moment}, true, nil
 	}
-	c, err := archive.ReadCatalog(ctx, r.target, r.Common, moment)
+	c, err := archive.ReadCatalog(ctx, r.target, r.RunOptions, moment)
 	if err != nil {
 		return archive.Point{}, false, err
 	}
@@ -39,7 +39,7 @@ func (r *restoring) readSegments(ctx context.Context) (err error) {
 	}
 	prefixes := [][]byte{r.Prefix, []byte(ownkeys.Pages), []byte(ownkeys.Anchors)}
 	var last archive.SegmentName
-	reading := replay{Common: r.Common, catalog: r.catalog, chain: r.point.Chain, ends: func(n archive.SegmentName) bool { return n == r.point.Last }}
+	reading := replay{RunOptions: r.RunOptions, catalog: r.catalog, chain: r.point.Chain, ends: func(n archive.SegmentName) bool { return n == r.point.Last }}
 	reading.visit = func(n archive.SegmentName, pages []archive.LogPage) error {
 		for _, p := range pages {
 			for _, rec := range p.Records {
@@ -69,7 +69,7 @@ func (r *restoring) readSegments(ctx context.Context) (err error) {
 
 // newReader returns a reader of the keys with a prefix at the moment of the restore.
 func (r *restoring) newReader(ctx context.Context, prefix []byte) (*reader, error) {
-	keys, err := newReader(ctx, r.target, r.m, prefix, r.Common)
+	keys, err := newReader(ctx, r.target, r.m, prefix, r.RunOptions)
 	if err == nil {
 		keys.spool = r.spool
 	}

@@ -69,7 +69,7 @@ func (r *restoring) mustRaise(ctx context.Context, m *archive.Manifest) (bool, e
 
 // RaiseVersions raises the versions of all partitions above highest, and waits until their copies are in sync again. It fails if
 // they make no progress within timeout.
-func RaiseVersions(ctx context.Context, c archive.Cluster, o archive.Common, highest uint64, timeout time.Duration) error {
+func RaiseVersions(ctx context.Context, c archive.Cluster, o archive.RunOptions, highest uint64, timeout time.Duration) error {
 	occupied, err := c.HasKeys(ctx, nil)
 	if err != nil {
 		return err

@@ -18,7 +18,7 @@ const FetchAheadBytes = 32 << 20
 // segmentReader reads segments in order, and proves that each continues the one before. Restores, checks and standbys use it.
 // It fetches Parallel segments at a time, and decodes one.
 type segmentReader struct {
-	archive.Common
+	archive.RunOptions
 	target target.Target
 	base   *archive.Manifest // has the partitions and the encryption
 	sealed bool              // check only what needs no secret key, and decode no pages

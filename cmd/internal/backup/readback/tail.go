@@ -46,8 +46,8 @@ type Tail struct {
 }
 
 // NewTail returns a reader of a target.
-func NewTail(t target.Target, o archive.Common) *Tail {
-	return &Tail{segmentReader: segmentReader{Common: o, target: t}}
+func NewTail(t target.Target, o archive.RunOptions) *Tail {
+	return &Tail{segmentReader: segmentReader{RunOptions: o, target: t}}
 }
 
 // refresh updates the catalog. That usually takes one listing, which is empty.
@@ -94,7 +94,7 @@ func (t *Tail) relist(ctx context.Context) error {
 // readNewest returns a catalog that has the last chain.
 func (t *Tail) readNewest(ctx context.Context, sizes archive.Listing) (*archive.Catalog, error) {
 	for _, near := range []time.Time{time.Now(), {}} {
-		c, err := archive.ReadManifests(ctx, t.target, t.Common, sizes, near)
+		c, err := archive.ReadManifests(ctx, t.target, t.RunOptions, sizes, near)
 		if err != nil {
 			return nil, err
 		}

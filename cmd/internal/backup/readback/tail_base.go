@@ -68,7 +68,7 @@ func (t *Tail) Base(ctx context.Context, wanted, least time.Time) (*Base, error)
 		if err != nil {
 			return nil, err
 		}
-		r, err := newReader(ctx, t.target, whole, nil, t.Common)
+		r, err := newReader(ctx, t.target, whole, nil, t.RunOptions)
 		if err != nil {
 			return nil, err
 		}

@@ -152,7 +152,7 @@ func (f *keysBackupFlags) connected(cmd *cobra.Command, args []string, do func(c
 	r := &backupRun{target: t, options: f.take}
 	return cli.UseClient(cmd, f.gateways, func(ctx context.Context, c *rest.Client) error {
 		cluster := newBackupCluster(&f.client, c, f.target.parallel)
-		ctx, r.options.Common, r.end = f.target.begin(ctx, cmd.ErrOrStderr())
+		ctx, r.options.RunOptions, r.end = f.target.begin(ctx, cmd.ErrOrStderr())
 		r.cluster, r.options.Control = cluster, cluster
 		r.options.OnEmpty = func(id string) error { return f.checkEmpty(id, t, r.options.Say) }
 		return do(ctx, cmd, r)

@@ -88,7 +88,7 @@ func (f *backupChangesFlags) run(cmd *cobra.Command, args []string) error {
 	defer stop()
 	ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
 	defer end()
-	o.Common = common
+	o.RunOptions = common
 	rows := changeRows{w: cmd.OutOrStdout(), json: f.target.format == output.JSON, eachKey: f.eachKey}
 	reached, err := readback.Changes(ctx, t, o, rows.add)
 	switch err = errors.Join(err, rows.flush()); {

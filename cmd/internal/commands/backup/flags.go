@@ -121,11 +121,11 @@ func (f *targetFlags) open(args []string, timeout time.Duration) (target.Target,
 
 // begin prepares one operation, which shows its progress and reports a signal as an interruption. The caller must call
 // end before it prints the result.
-func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Context, _ archive.Common, end func()) {
+func (f *targetFlags) begin(parent context.Context, w io.Writer) (_ context.Context, _ archive.RunOptions, end func()) {
 	p := &phases{Progress: cli.NewProgress(w)}
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(parent, func() { cancel(exit.ErrInterrupted) })
-	return ctx, archive.Common{Parallel: f.parallel, Say: p.say, Progress: p.show, SecretKeys: f.keys}, func() {
+	return ctx, archive.RunOptions{Parallel: f.parallel, Say: p.say, Progress: p.show, SecretKeys: f.keys}, func() {
 		stop()
 		cancel(nil)
 		p.Erase()

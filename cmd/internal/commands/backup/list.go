@@ -48,7 +48,7 @@ func newBackupVerify() *cobra.Command {
 
 // inspectBackups completes a command that prints the backups of a target. If strict is set, it fails unless they are good.
 func inspectBackups(
-	cmd *cobra.Command, inspect func(context.Context, target.Target, archive.Common) ([]archive.Summary, error), strict bool,
+	cmd *cobra.Command, inspect func(context.Context, target.Target, archive.RunOptions) ([]archive.Summary, error), strict bool,
 ) *cobra.Command {
 	var f targetFlags
 	f.register(cmd)

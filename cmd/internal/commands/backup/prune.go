@@ -87,7 +87,7 @@ func newBackupPrune() *cobra.Command {
 			if err := checkRetention(cmd.ErrOrStderr(), keep, 0); err != nil {
 				return err
 			}
-			return f.run(cmd, args, func(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common) (*backup.Pruned, error) {
+			return f.run(cmd, args, func(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions) (*backup.Pruned, error) {
 				pruned, err := backup.Prune(ctx, c, t, o, keep, f.dryRun)
 				if err == nil && pruned.Kept == 0 {
 					err = fmt.Errorf("%s has %w", t, archive.ErrNoBackup)
@@ -112,7 +112,7 @@ func newBackupDelete() *cobra.Command {
 			if !ok && text != archive.Unfinished {
 				return exit.Usagef("%q is no MOMENT: give one from 'kring backup list', after the TARGET", text)
 			}
-			return f.run(cmd, args[:len(args)-1], func(ctx context.Context, c archive.Cluster, t target.Target, o archive.Common) (*backup.Pruned, error) {
+			return f.run(cmd, args[:len(args)-1], func(ctx context.Context, c archive.Cluster, t target.Target, o archive.RunOptions) (*backup.Pruned, error) {
 				if text == archive.Unfinished {
 					return backup.DeleteUnfinished(ctx, t, o, f.dryRun)
 				}
@@ -125,7 +125,7 @@ func newBackupDelete() *cobra.Command {
 }
 
 func (f *pruneFlags) run(
-	cmd *cobra.Command, args []string, prune func(context.Context, archive.Cluster, target.Target, archive.Common) (*backup.Pruned, error),
+	cmd *cobra.Command, args []string, prune func(context.Context, archive.Cluster, target.Target, archive.RunOptions) (*backup.Pruned, error),
 ) error {
 	t, err := f.target.openExisting(args, f.client.Timeout)
 	if err != nil {
@@ -150,7 +150,7 @@ func (f *pruneFlags) run(
 }
 
 // cluster returns the cluster that knows of unfinished restores; nil if there is none.
-func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o archive.Common) (archive.Cluster, error) {
+func (f *pruneFlags) cluster(ctx context.Context, c *rest.Client, o archive.RunOptions) (archive.Cluster, error) {
 	if f.noCluster {
 		return nil, nil
 	}

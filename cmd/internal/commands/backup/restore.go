@@ -112,7 +112,7 @@ func (f *keysRestoreFlags) run(cmd *cobra.Command, args []string) error {
 	return f.client.Session(cmd, func(ctx context.Context, c *rest.Client) error {
 		cluster := newBackupCluster(&f.client, c, f.target.parallel)
 		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
-		o.Common, o.Control = common, cluster
+		o.RunOptions, o.Control = common, cluster
 		result, err := readback.Restore(ctx, cluster, t, o)
 		if err == nil && len(result.Tokens) > 0 && !o.DryRun {
 			if err := cluster.AwaitTokens(ctx); err != nil {

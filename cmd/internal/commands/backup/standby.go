@@ -56,7 +56,7 @@ func (f *keysRestoreFlags) runStandby(cmd *cobra.Command, args []string) error {
 		}
 		ctx, common, end := f.target.begin(ctx, cmd.ErrOrStderr())
 		defer end()
-		o.Common = common
+		o.RunOptions = common
 		if !f.abandon {
 			source, o.Target = readback.NewTail(t, common), t.String()
 		}
@@ -86,7 +86,7 @@ func limitMemory() {
 	}
 }
 
-func awaitTokens(ctx context.Context, cluster backupCluster, o archive.Common, r *standby.Promoted) {
+func awaitTokens(ctx context.Context, cluster backupCluster, o archive.RunOptions, r *standby.Promoted) {
 	if len(r.Tokens) == 0 {
 		return
 	}

@@ -131,7 +131,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} nodes are down, and their copies are re-replicated"
+          summary: "{{ $value }} nodes are down: start them, or remove them"
           runbook_url: https://github.com/kringdb/kring/blob/main/docs/operations.md#remove-a-dead-node
       - alert: KringCoordinatorsWithoutLeader
         expr: 'max by (cluster, namespace, job) (kring_coordinator_has_leader) == 0'

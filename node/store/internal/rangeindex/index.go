@@ -2,7 +2,7 @@
 //
 // Keys are hashed, so any partition may have a key of any range, and a seek in each costs far more than ten keys. The index is an
 // ordered cache in memory. It knows some ranges of the key space, each in a leaf (leaf.go), and learns those on which listings have
-// wasted seeks (learn.go).
+// wasted seeks (fill.go).
 //
 // It may name too many partitions, and never too few. Three rules ensure that:
 //
@@ -44,7 +44,7 @@ type Origin uint64
 type Config struct {
 	MaxBytes int                           // of memory; 0 or less: the index learns nothing
 	Origin   func(ring.PartitionID) Origin // a partition never returns to an earlier one
-	Wake     func()                        // Learn has work, or Bytes has grown
+	Wake     func()                        // Fill has work, or Bytes has grown
 }
 
 // Index is safe for concurrent use. It takes no other lock while it holds its own.

@@ -93,8 +93,8 @@ func (w *world) list(t *testing.T, l Listing, keys int) (seeks int) {
 	if want := w.within(Listing{l.Partitions, part.Range, l.Reverse}); len(found) != len(want) {
 		require.Equal(t, want, found, "keys of %q are missing", part.Range)
 	}
-	w.Blame(Listing{l.Partitions, part.Range, l.Reverse}, len(part.Partitions), min(len(found), keys))
-	require.NoError(t, w.Learn(w.source))
+	w.NoteWastedSeeks(Listing{l.Partitions, part.Range, l.Reverse}, len(part.Partitions), min(len(found), keys))
+	require.NoError(t, w.Fill(w.source))
 	return len(part.Partitions)
 }
 
@@ -253,8 +253,8 @@ func TestAFailedRoundTeachesNothing(t *testing.T) {
 	l := w.prefix("k")
 	learn := func(source Source) error {
 		w.Find(l, 10)
-		w.Blame(l, 10*len(l.Partitions), 0)
-		return w.Learn(source)
+		w.NoteWastedSeeks(l, 10*len(l.Partitions), 0)
+		return w.Fill(source)
 	}
 	require.ErrorIs(t, learn(func(Listing, int, func(ring.PartitionID, string) bool) error { return errRead }), errRead)
 	require.Equal(t, l, w.Find(l, 10))
@@ -278,9 +278,9 @@ func BenchmarkAdd(b *testing.B) {
 	var key []byte
 	for range 3 {
 		w.Find(w.prefix("user/"), 1)
-		w.Blame(w.prefix("user/"), 341, 0)
+		w.NoteWastedSeeks(w.prefix("user/"), 341, 0)
 	}
-	require.NoError(b, w.Learn(w.source))
+	require.NoError(b, w.Fill(w.source))
 	for b.Loop() {
 		n := r.IntN(500_000)
 		key = fmt.Appendf(key[:0], "user/%07d/field%d", n/4, n%4)

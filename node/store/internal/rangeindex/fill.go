@@ -33,9 +33,9 @@ type filler struct {
 	room     int // for arrivals; negative: some were lost
 }
 
-// Blame reports that a listing has made so many seeks for so many keys. l has the range that it has passed, and the partitions
+// NoteWastedSeeks reports that a listing has made so many seeks for so many keys. l has the range that it has passed, and the partitions
 // before Find.
-func (x *Index) Blame(l Listing, seeks, keys int) {
+func (x *Index) NoteWastedSeeks(l Listing, seeks, keys int) {
 	waste := seeks - 2*keys - freeSeeks
 	if waste <= 0 || x.config.MaxBytes <= 0 {
 		return
@@ -67,9 +67,9 @@ func (x *Index) noteArrival(id ring.PartitionID, key string) {
 // began. visit does not keep key, and wants about so many keys.
 type Source func(l Listing, keys int, visit func(id ring.PartitionID, key string) bool) error
 
-// Learn runs a round if one is due. The round reads the keys on both sides of the place where a wasteful listing began. Only one
-// goroutine may call Learn. It returns the error of source.
-func (x *Index) Learn(source Source) error {
+// Fill runs a round if one is due. The round reads the keys on both sides of the place where a wasteful listing began. Only one
+// goroutine may call Fill. It returns the error of source.
+func (x *Index) Fill(source Source) error {
 	partitions, wasteful, round := x.begin()
 	if wasteful == nil {
 		return nil
