@@ -107,7 +107,7 @@ func (s *slots) free(p *ring.Partition, to ring.NodeID, at rank) bool {
 // the limits.
 func (m *Plan) choose(in *Input) {
 	t := in.Table
-	m.changes, m.wishes, m.state = nil, nil, Counts{Cramped: m.cramped}
+	m.changes, m.wishes, m.state = nil, nil, Counts{Cramped: len(m.cramped) > 0}
 	// A re-replication takes the place of any other move, so only its own kind counts against it. The nodes slow the others down meanwhile.
 	used, rereplicating := newSlots(in, in.HasClients), newSlots(in, in.HasClients)
 	var queues [ranks][]ring.PartitionID
@@ -117,10 +117,12 @@ func (m *Plan) choose(in *Input) {
 			m.state.Ill++
 		}
 		p := &t.Partitions[i]
+		v.skip.behind, v.skip.refused = wait{}, wait{}
 		for _, r := range v.sidelinedCopies {
 			if !in.View.Follows(t, p, r) { // it may never catch up, so it takes a slot only at its own node
 				used.in[r.Node] += in.parts(p.ID)
 				rereplicating.in[r.Node] += in.parts(p.ID)
+				v.skip.behind = m.member(r).lag()
 			}
 		}
 		if v.rests {
@@ -195,6 +197,9 @@ func (m *Plan) begin(in *Input, p *ring.Partition, at rank, counted []*slots) {
 			m.state.Waiting++
 			continue
 		case i >= v.begin, m.doubtful && at >= rankDrain, reason == "" && len(m.changes) >= maxChanges, at != rankUrgent && !counted[0].free(p, r.Node, at):
+			if c := m.member(r); c != nil && c.Sidelined { // other nodes free their slots soon
+				v.skip.refused = m.refusal(c)
+			}
 			m.state.Waiting++
 			continue
 		}

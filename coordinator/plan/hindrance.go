@@ -12,7 +12,7 @@ import (
 
 // A plan moves no copy of a partition that is incomplete, and none to a node that cannot receive it. So a plan without
 // moves proves that an operation is done only if nothing hinders it. The functions here return the zero wait then.
-// They read the partition map, because they must also answer before a new leader has a plan, and for a newer map.
+// They choose which of the planner's records (skip.go) concern an operation.
 
 // unplanned returns why op may need moves that the plan does not have.
 func (l *Remaining) unplanned(op *kringv1.Operation) wait {
@@ -38,7 +38,7 @@ func (l *Remaining) unplanned(op *kringv1.Operation) wait {
 		}
 		off := l.target(node).Off > 0
 		getsNoShare := l.target(node).Share == 0 && op.GetKind() != state.OpZone
-		if why := l.cannotReceive(node); why.blocks() && (off || getsNoShare) {
+		if why := l.refusals[node]; why.blocks() && (off || getsNoShare) {
 			return why
 		}
 		if op.GetKind() != state.OpZone && !off {
@@ -64,7 +64,7 @@ func (l *Remaining) absentSuccessor(op *kringv1.Operation) wait {
 func (l *Remaining) crampedBeside(node ring.NodeID) wait {
 	for _, n := range l.targets {
 		if n.Cramped && n.Node != node {
-			return l.cannotReceive(n.Node)
+			return l.refusals[n.Node]
 		}
 	}
 	return wait{}
@@ -98,7 +98,7 @@ func (l *Remaining) hindrance() wait {
 		return wait{}
 	}
 	for i := range l.Table.Partitions {
-		if why := l.incomplete(&l.Table.Partitions[i]); why.blocks() {
+		if why := l.skips[ring.PartitionID(i)].incomplete(); why.blocks() {
 			return why
 		}
 	}
@@ -124,11 +124,11 @@ func (l *Remaining) obstacle(op *kringv1.Operation) wait {
 		case l.Unopened[p.ID] != "":
 			why = wait{kind: waitUnopened, text: l.Unopened[p.ID]}
 		case to != "":
-			why = l.busySidelined(to)
+			why = l.skips[p.ID].refused
 		case moves && l.missing(p) < 0:
-			why = l.incomplete(p)
+			why = l.skips[p.ID].incomplete()
 		case kind == state.OpReplication || state.Leaves(op):
-			why = l.noPlace(p)
+			why = l.skipped(p.ID)
 		}
 		if why.blocks() {
 			return why
@@ -151,55 +151,13 @@ func (l *Remaining) rereplicationBefore(op *kringv1.Operation) wait {
 	return wait{}
 }
 
-// incomplete returns why p may lose no copy now.
-func (l *Remaining) incomplete(p *ring.Partition) wait {
-	for _, r := range slices.Concat(p.InSync, p.Joining) {
-		if why := l.away(r.Node); why.blocks() && (!l.out[r.Node] && l.Table.Member(r.Node).State != ring.MemberDraining || p.IsInSync(r)) {
-			return why
-		}
-	}
-	return l.behind(p)
-}
-
-// noPlace returns why the plan has no move for p.
-func (l *Remaining) noPlace(p *ring.Partition) wait {
-	if why := l.incomplete(p); why.blocks() {
-		return why
-	}
-	held := slices.Concat(p.InSync, p.Joining)
-	for i := range l.Table.Members {
-		m := &l.Table.Members[i]
-		candidate := m.State != ring.MemberDraining && (m.Full || !slices.Contains(held, m.Replica()))
-		if why := l.cannotReceive(m.Node); why.blocks() && candidate {
-			return why
-		}
-	}
-	if !l.settled {
+// skipped returns why the plan has no move for a partition.
+func (l *Remaining) skipped(id ring.PartitionID) wait {
+	why := cmp.Or(l.skips[id].incomplete(), l.skips[id].unplaced)
+	if why.kind == waitNoReceiver && !l.settled {
 		return wait{} // the next plan may have a move
 	}
-	return wait{kind: waitNoReceiver}
-}
-
-// behind returns which sidelined copy of p lacks data.
-func (l *Remaining) behind(p *ring.Partition) wait {
-	for _, r := range p.Joining {
-		switch {
-		case !l.Table.Holds(r) || l.isDead(r.Node) || l.Table.Member(r.Node).Full:
-		case l.View[r.Node].NoSpace:
-			return l.cannotReceive(r.Node)
-		case l.Table.StandsBy(r) && !l.View.Follows(l.Table, p, r):
-			return wait{kind: waitSidelinedBehind, node: r.Node}
-		}
-	}
-	return wait{}
-}
-
-// busySidelined returns why a sidelined node takes no further copy.
-func (l *Remaining) busySidelined(node ring.NodeID) wait {
-	if m := l.Table.Member(node); m == nil || !m.Sidelined {
-		return wait{}
-	}
-	return l.cannotReceive(node)
+	return why
 }
 
 // awayMember returns why the first member that should answer does not. Nodes that are out do not count: the plan
@@ -215,33 +173,22 @@ func (l *Remaining) awayMember() wait {
 	return wait{}
 }
 
-// away returns why a node does not answer.
+// away returns why a node does not answer. It also works before a new leader has a plan.
 func (l *Remaining) away(node ring.NodeID) wait {
-	switch m := l.Table.Member(node); {
-	case m == nil || l.View.Standing(m) < ring.StandingAway:
-		return wait{}
-	case l.View.Standing(m) == ring.StandingAway:
-		return wait{kind: waitUnreachable, node: node}
-	}
-	for _, op := range l.Control.Open {
-		if op.GetKind() == state.OpReplace && op.GetOtherNodeId() == string(node) { // that forbids its removal
-			return wait{kind: waitSuccessorDown, node: node, op: op}
-		}
-	}
-	return wait{kind: waitDown, node: node}
-}
-
-// cannotReceive returns why a node does not get every copy that it should.
-func (l *Remaining) cannotReceive(node ring.NodeID) wait {
-	switch m := l.Table.Member(node); {
-	case m == nil || l.away(node).blocks():
-		return l.away(node)
-	case l.View[node].Full || m.Full || l.target(node).Cramped:
-		return wait{kind: waitDiskSpace, node: node}
-	case m.Sidelined:
-		return wait{kind: waitSidelined, node: node}
+	if m := l.Table.Member(node); m != nil {
+		return absence(node, l.View.Standing(m))
 	}
 	return wait{}
+}
+
+// explain returns the sentence for a wait. It advises no removal that a replacement forbids.
+func (l *Remaining) explain(why wait) string {
+	for _, op := range l.Control.Open {
+		if why.kind == waitDown && op.GetKind() == state.OpReplace && op.GetOtherNodeId() == string(why.node) {
+			why.kind, why.op = waitSuccessorDown, op
+		}
+	}
+	return why.String()
 }
 
 // target returns what the plan leaves a node with.

@@ -35,3 +35,24 @@ func TestANewLeaderEndsNoRemovalEarly(t *testing.T) {
 	l.Table = m.table
 	require.True(t, l.Done(op))
 }
+
+func TestThePlannerRecordsWhyADrainWaits(t *testing.T) {
+	table := drained(drained(fiveNodes(t, 16), "n1"), "n2")
+	for name, c := range map[string]struct {
+		table *ring.Table
+		full  ring.NodeID
+		want  wait
+	}{
+		"enough nodes":  {table: table},
+		"too few nodes": {table: drained(table, "n3"), want: wait{kind: waitNoReceiver}},
+		"a full disk":   {table: table, full: "n3", want: wait{kind: waitDiskSpace, node: "n3"}},
+	} {
+		view := viewOf(c.table, Healthy)
+		condition := view[c.full]
+		condition.Full, condition.NoSpace = true, true
+		view[c.full] = condition
+		outcome, err := ToEnd(inputOf(c.table, view, nil))
+		require.NoError(t, err)
+		require.Equal(t, c.want, outcome.End.obstacle(&kringv1.Operation{Kind: state.OpDrain, NodeId: "n1"}), name)
+	}
+}

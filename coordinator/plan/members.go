@@ -15,6 +15,7 @@ type planMember struct {
 	rank        int  // as a primary
 	gone        bool // its copies no longer count: it is out, or draining and failed
 	yields      bool // its copies move to better places: its disk is low, or it has been sidelined for long
+	lowDisk     bool
 	noSpace     bool
 	cause       cause.Node
 }
@@ -30,7 +31,8 @@ func membersOf(in *Input) []planMember {
 		c.Boot, c.Start, c.Address = 0, 0, ""
 		c.rank = in.Table.Settings.PrimaryRank(c.standing, m.Zone)
 		c.gone = c.standing == ring.StandingFailed && (in.Out[m.Node] || c.drains())
-		c.yields = in.Out[m.Node] || in.View[m.Node].Full || m.Full
+		c.lowDisk = in.View[m.Node].Full || m.Full
+		c.yields = in.Out[m.Node] || c.lowDisk
 		c.cause.Leaves = c.yields || c.drains()
 		c.cause.Lost = c.gone || c.Aside() && c.cause.Leaves
 		c.cause.Zone, c.cause.Machine = ring.SplitZone(m.Zone)
@@ -62,8 +64,11 @@ func (m *Plan) counts(r ring.Replica) bool {
 // answers reports whether r's node is neither away nor failed.
 func (m *Plan) answers(r ring.Replica) bool {
 	c := m.member(r)
-	return c != nil && c.standing < ring.StandingAway
+	return c != nil && !c.absence().blocks()
 }
+
+// drains reports whether r's node is draining.
+func (m *Plan) drains(r ring.Replica) bool { return m.member(r) != nil && m.member(r).drains() }
 
 // staysJoiner reports whether r, a joiner, may remain one for ever: its node is slow, or has no space. It then counts as no move, and a
 // plan treats it like an in-sync copy.
@@ -166,7 +171,7 @@ func (m *Plan) options(in *Input) ring.PlanOptions {
 		c := &m.members[i]
 		if c.gone {
 			options.Out = append(options.Out, c.Node)
-		} else if c.standing >= ring.StandingAway {
+		} else if c.absence().blocks() {
 			options.Closed = append(options.Closed, c.Node)
 		}
 		if c.yields {

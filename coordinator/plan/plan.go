@@ -75,10 +75,10 @@ type Plan struct {
 	weights   ring.Weights // for which the targets were computed
 	members   []planMember
 	byNode    map[ring.NodeID]*planMember
-	answering int  // members that are neither away nor failed
-	cramped   bool // with more disk space, the targets may be others
-	moving    int  // partitions whose target lacks one of their copies
-	partial   bool // it leaves moves to the next plan, because it moves only one copy of a partition
+	answering int     // members that are neither away nor failed
+	cramped   nodeSet // with more disk space on these, the targets may be others
+	moving    int     // partitions whose target lacks one of their copies
+	partial   bool    // it leaves moves to the next plan, because it moves only one copy of a partition
 	targets   []partitionTarget
 	seen      []verdict // the last verdict on each partition
 	doubtful  bool      // the members have changed since the targets were computed
@@ -197,17 +197,21 @@ func (m *Plan) aim(in *Input) error {
 	}
 	m.targets = make([]partitionTarget, len(t.Partitions))
 	m.seen = make([]verdict, len(t.Partitions))
-	drains := func(r ring.Replica) bool { return m.member(r) != nil && m.member(r).drains() }
 	for i := range m.targets {
 		placed := &target.Placements[i]
 		drops := placed.Drops(&planning.Partitions[i])
 		m.targets[i] = partitionTarget{holders: placed.Holders, primary: placed.Lead, later: placed.Later,
 			urgent: urgent[ring.PartitionID(i)], bytes: in.bytesOf(ring.PartitionID(i)),
-			interim: slices.ContainsFunc(placed.Holders, drains) && slices.ContainsFunc(drops, drains)}
+			interim: slices.ContainsFunc(placed.Holders, m.drains) && slices.ContainsFunc(drops, m.drains)}
 		m.moving, m.partial = m.moving+min(len(drops), 1), m.partial || m.targets[i].interim
 	}
 	m.nodes = target.Nodes
 	m.partial = m.partial || m.moving > len(m.targets)/2 && slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Off > 0 })
-	m.cramped = slices.ContainsFunc(m.nodes, func(n ring.NodeTarget) bool { return n.Cramped })
+	m.cramped = nodeSet{}
+	for _, n := range m.nodes {
+		if n.Cramped {
+			m.cramped[n.Node] = true
+		}
+	}
 	return m.aimPrimaries(planning, options)
 }

@@ -63,6 +63,7 @@ func (p *Planner) Tell(l *Remaining) {
 		l.settled = p.in.Table == l.Table && p.plan.stale == fresh
 		l.planned, l.out, l.busy = p.plan.version, p.in.Out, !p.plan.rests()
 		l.later = p.plan.later()
+		l.skips, l.refusals = p.plan.skips(), p.plan.refusals()
 	}
 }
 
@@ -77,7 +78,7 @@ func (p *Planner) Refresh(in *Input, clock func() time.Time) (took time.Duration
 		}
 		p.in = in
 		due := now.Sub(p.at) >= max(replanEvery, replanBreaks*p.took)
-		retries := p.plan.cramped && p.plan.idles() && now.Sub(p.at) >= retryCramped
+		retries := len(p.plan.cramped) > 0 && p.plan.idles() && now.Sub(p.at) >= retryCramped
 		if p.plan.stale != overturned && (!due || p.plan.stale == fresh && !retries) {
 			return 0, nil
 		}

@@ -15,12 +15,14 @@ import (
 
 // Remaining holds the remaining steps of the leader's plan at one moment.
 type Remaining struct {
-	Table   *ring.Table
-	Control state.Control
-	Moves   []Move
-	later   []ring.PartitionID // see Plan.later
-	targets []ring.NodeTarget
-	out     map[ring.NodeID]bool // as in Input
+	Table    *ring.Table
+	Control  state.Control
+	Moves    []Move
+	later    []ring.PartitionID // see Plan.later
+	targets  []ring.NodeTarget
+	skips    map[ring.PartitionID]skip
+	refusals map[ring.NodeID]wait
+	out      map[ring.NodeID]bool // as in Input
 	// settled: the plan is up to date with Table, so a step that it does not contain is done.
 	settled  bool
 	busy     bool   // the plan has steps left, after which another plan may follow
@@ -280,7 +282,7 @@ func (l *Remaining) waits(op *kringv1.Operation, s Share) string {
 	if !why.blocks() {
 		return ""
 	}
-	return "waits: " + why.String()
+	return "waits: " + l.explain(why)
 }
 
 // Balance returns the copies and primaries of every node, now and after the current plan.

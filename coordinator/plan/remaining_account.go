@@ -43,7 +43,7 @@ func (l *Remaining) stalls(op *kringv1.Operation) bool {
 	if !l.unplanned(op).blocks() {
 		return false
 	}
-	return len(l.Moves) == 0 || l.awayMember().blocks() || l.cannotReceive(ring.NodeID(op.GetNodeId())).blocks()
+	return len(l.Moves) == 0 || l.awayMember().blocks() || l.refusals[ring.NodeID(op.GetNodeId())].blocks()
 }
 
 // hasSideMoves reports whether op must wait for moves between other nodes that it has caused. Paused moves do not delay its end.

@@ -16,9 +16,9 @@ func (w *Outcome) Obstacle(op *kringv1.Operation) string {
 	s, why := l.Of(op), l.unplanned(op)
 	switch {
 	case s.Copies > 0:
-		return noPlaceFor(s, cmp.Or(why.String(), l.obstacle(op).String(), "the plan does not come to an end"))
+		return noPlaceFor(s, cmp.Or(l.explain(why), l.explain(l.obstacle(op)), "the plan does not come to an end"))
 	case why.blocks():
-		return why.String()
+		return l.explain(why)
 	}
 	// The final map omits the copies of a failed node even if they found no place. A running operation waits for them.
 	leaving := leavingOf(op)
@@ -26,14 +26,14 @@ func (w *Outcome) Obstacle(op *kringv1.Operation) string {
 		if p := &l.Table.Partitions[i]; leaving.in(&w.Start.Table.Partitions[i]) && l.missing(p) > 0 {
 			l.add(&s, p.ID, l.missing(p), l.missing(p), false)
 			if !why.blocks() {
-				why = l.noPlace(p)
+				why = l.skipped(p.ID)
 			}
 		}
 	}
 	if s.Copies == 0 {
 		return ""
 	}
-	return noPlaceFor(s, why.String())
+	return noPlaceFor(s, l.explain(why))
 }
 
 func noPlaceFor(s Share, why string) string {

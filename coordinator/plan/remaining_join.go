@@ -20,7 +20,7 @@ func (l *Remaining) ofJoin(op *kringv1.Operation, planned, all Share) (left, tot
 		all = Share{Copies: held.Copies + planned.Copies, Bytes: held.Bytes + planned.Bytes}
 	}
 	off := l.target(node).Off - len(l.later)
-	if off > 0 && l.unplanned(op).blocks() && !l.cannotReceive(node).blocks() {
+	if off > 0 && l.unplanned(op).blocks() && !l.refusals[node].blocks() {
 		// A partition takes part in one move at a time, so the plan may leave the node short. The next plan has these copies.
 		short := Share{Copies: uint32(off), Bytes: uint64(off) * l.meanBytes()}
 		planned.Copies, planned.Bytes = planned.Copies+short.Copies, planned.Bytes+short.Bytes

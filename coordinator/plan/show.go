@@ -82,7 +82,7 @@ func sizeOf(bytes func(ring.PartitionID) uint64, id ring.PartitionID) uint64 {
 func (m *Plan) Remaining(in *Input) *Remaining {
 	return &Remaining{
 		Table: in.Table, Moves: m.List(in), targets: m.nodes, out: in.Out, settled: true, busy: !m.rests(), planned: m.version,
-		Bytes: in.Bytes, View: in.View, later: m.later(),
+		Bytes: in.Bytes, View: in.View, later: m.later(), skips: m.skips(), refusals: m.refusals(),
 	}
 }
 

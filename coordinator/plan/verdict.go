@@ -21,6 +21,7 @@ type verdict struct {
 	keeps           []ring.Replica // see keepsOf
 	sidelinedCopies []ring.Replica // those in the target: they must follow the log before a copy leaves
 	sheds           shedding
+	skip            skip
 	// ill: copies are being re-replicated, or are on nodes that do not answer, so handovers for balance must wait.
 	ill   bool
 	wish  PrimaryWish // zero: none
@@ -41,9 +42,9 @@ func (m *Plan) judge(in *Input) {
 	t := in.Table
 	for i := range t.Partitions {
 		p := &t.Partitions[i]
-		if m.seen[i].epoch != p.Epoch {
-			m.seen[i] = m.verdictOn(&t.Settings, p, &m.targets[i])
-			m.seen[i].epoch = p.Epoch
+		if v := &m.seen[i]; v.epoch != p.Epoch {
+			*v = m.verdictOn(&t.Settings, p, &m.targets[i])
+			v.epoch, v.skip.absent = p.Epoch, m.absentCopy(p)
 		}
 		m.stale = max(m.stale, m.seen[i].stale)
 	}
@@ -83,6 +84,9 @@ func (m *Plan) verdictOn(settings *ring.Settings, p *ring.Partition, target *par
 	}
 	if !complete {
 		v.adds, v.begin = m.addsOf(p, target, &s)
+	}
+	if len(v.adds) == 0 && len(v.coming) == 0 && !target.interim {
+		v.skip.unplaced = m.unplacedCopy(p, target)
 	}
 	waits := slices.ContainsFunc(v.coming, func(r ring.Replica) bool { return slices.Contains(target.holders, r) })
 	if len(target.holders) > replicas && len(present) >= replicas && v.sheds == shedNothing && !waits {
@@ -150,7 +154,7 @@ func (v *verdict) mayShed(in *Input, p *ring.Partition) bool {
 	}
 	settings := in.Table.Settings
 	return len(Without(p.InSync, v.leaves...)) >= int(max(settings.MinInSync, min(settings.Replicas, 2))) &&
-		!slices.ContainsFunc(v.sidelinedCopies, func(r ring.Replica) bool { return !in.View.Follows(in.Table, p, r) })
+		!v.skip.behind.blocks()
 }
 
 // shed returns p without the copies that may leave, and the reason.
