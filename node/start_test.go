@@ -29,7 +29,7 @@ func TestVirtualStartReadsNoEntryAgain(t *testing.T) {
 		v.startAll(1, ring.Settings{Partitions: 2, Replicas: 1, MinInSync: 1, Level: ring.NewestLevel})
 		m, cl := v.members[0], v.client()
 		for i := range 40 {
-			_, err := cl.Incr(t.Context(), coldKey(i%20), int64(i))
+			_, _, err := cl.Incr(t.Context(), coldKey(i%20), int64(i))
 			require.NoError(t, err)
 		}
 		v.stop(m)
@@ -38,7 +38,9 @@ func TestVirtualStartReadsNoEntryAgain(t *testing.T) {
 		defer func() { require.NoError(t, disk.Close()) }()
 		start := func(a abilities) (requests [][]byte, reads int64) {
 			log := &countedLog{Store: disk}
-			cfg := replica.DefaultConfig(ring.Replica{Node: m.id, Store: disk.Identity().Store})
+			cfg := replica.DefaultConfig()
+			cfg.Self = ring.Replica{Node: m.id, Store: disk.Identity().Store}
+			cfg.Boot = disk.Identity().Boot
 			e, err := newEngine(cfg, diskReader{store: log, abilities: &a}, func() replica.Time { return 1 })
 			require.NoError(t, err)
 			return append(e.core.Requests(0), e.core.Requests(1)...), log.reads.Load()

@@ -171,3 +171,20 @@ func TestTurnsAdmitWhatEndsInTime(t *testing.T) {
 		}
 	})
 }
+
+func TestNodesOfAHostDivideTheReadsOfAListing(t *testing.T) {
+	for _, c := range []struct{ nodes, requests, width int }{{1, 100, 16}, {4, 100, 4}, {40, 100, 2}, {4, 0, 48}} {
+		synctest.Test(t, func(t *testing.T) {
+			d := New(pacer.New())
+			d.markCold()
+			d.SetNodesOfHost(c.nodes)
+			d.pacer.UrgentIfIdle() // begins the count of requests
+			for range c.requests {
+				d.pacer.NoteRequest()
+			}
+			began := time.Now()
+			require.NoError(t, d.EachOfListing(96, func(int) error { <-time.After(time.Millisecond); return nil }))
+			require.EqualValues(t, 96/c.width, time.Since(began).Milliseconds(), c)
+		})
+	}
+}

@@ -33,7 +33,7 @@ const (
 	readsPerStep          = 8 // that change the depth by one
 
 	// One job or listing has so many concurrent reads. All together get half of the depth.
-	idleWidth, widthBesideRequests = 48, 16
+	idleWidth, widthBesideRequests, leastWidth = 48, 16, 2
 
 	// Values from largeValue on share largeBytes of memory while they are read.
 	largeValue, largeBytes = 64 << 10, 16 << 20
@@ -43,6 +43,8 @@ const (
 type Disk struct {
 	// Turns orders the listings that seek in many partitions.
 	Turns Turns
+
+	nodesOfHost atomic.Int64
 
 	pacer     *pacer.Pacer
 	jobs      *Pool
@@ -84,24 +86,33 @@ func (d *Disk) Cold() bool {
 // Depth returns how many reads of requests the disk should get at a time.
 func (d *Disk) Depth() int { return int(d.steps.Load() / readsPerStep) }
 
-// Each calls read for 0 to count-1 until one fails, for a job or a listing. On a cold disk, the calls are concurrent.
+// Each calls read for 0 to count-1 until one fails, for a job. On a cold disk, the calls are concurrent.
 func (d *Disk) Each(count int, read func(i int) error) error {
+	return d.each(count, widthBesideRequests, read)
+}
+
+// EachOfListing is Each for a listing. That runs on all nodes at the same moment, so the nodes of a host divide its
+// reads, as they divide its processor time.
+func (d *Disk) EachOfListing(count int, read func(i int) error) error {
+	return d.each(count, max(widthBesideRequests/max(int(d.nodesOfHost.Load()), 1), leastWidth), read)
+}
+
+// SetNodesOfHost says how many nodes run on this node's host.
+func (d *Disk) SetNodesOfHost(nodes int) { d.nodesOfHost.Store(int64(nodes)) }
+
+func (d *Disk) each(count, width int, read func(i int) error) error {
 	for i := range count {
 		if d.Cold() { // this job may be the first to find that out
-			return d.jobs.Each(count-i, d.width(), func(j int) error { return read(i + j) })
+			if d.pacer.UrgentIfIdle() == pacer.Urgent {
+				width = idleWidth
+			}
+			return d.jobs.Each(count-i, width, func(j int) error { return read(i + j) })
 		}
 		if err := read(i); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func (d *Disk) width() int {
-	if d.pacer.UrgentIfIdle() == pacer.Urgent {
-		return idleWidth
-	}
-	return widthBesideRequests
 }
 
 // InFlight returns the number of reads that wait for the disk now.
