@@ -63,22 +63,8 @@ func (c *cluster) startClients() *clients {
 	}
 	all.loads = map[string]*faults.Load{"REST": c.newLoad(countedStore{overREST, &all.sent}, config)}
 
-	var seeds atomic.Pointer[[]string]
-	refresh := func() {
-		addresses := addressesOf(c.of(identity.Coordinator), "", grpcPort)
-		seeds.Store(&addresses)
-	}
-	refresh()
-	c.beside(func() { // as a DNS name would
-		for ; ; refresh() {
-			c.sleep(time.Second)
-		}
-	})
-	ofClient := c.clientConfig()
-	ofClient.Seeds = func() []string { return *seeds.Load() }
-	opened := need(ask(c.world, func(ctx context.Context) (*client.Client, error) { return client.Open(ctx, ofClient) }))
 	config.Prefix, config.MixedSizes, config.Transfers, config.Watchers = "go/", false, 0, 1
-	all.loads["the Go client"] = c.newLoad(goStore{opened}, config)
+	all.loads["the Go client"] = c.newLoad(goStore{c.openClient()}, config)
 	for _, load := range all.loads {
 		load.Start(context.Background())
 	}
@@ -169,4 +155,22 @@ func (s countedStore) Get(ctx context.Context, key string) (faults.Answer, error
 func (s countedStore) Put(ctx context.Context, key string, value []byte, o faults.PutOptions) (faults.Answer, error) {
 	s.sent.Add(int64(len(value)))
 	return s.REST.Put(ctx, key, value, o)
+}
+
+// openClient returns a Go client that follows the coordinators to new addresses.
+func (c *cluster) openClient() *client.Client {
+	var seeds atomic.Pointer[[]string]
+	refresh := func() {
+		addresses := addressesOf(c.of(identity.Coordinator), "", grpcPort)
+		seeds.Store(&addresses)
+	}
+	refresh()
+	c.beside(func() { // as a DNS name would
+		for ; ; refresh() {
+			c.sleep(time.Second)
+		}
+	})
+	ofClient := c.clientConfig()
+	ofClient.Seeds = func() []string { return *seeds.Load() }
+	return need(ask(c.world, func(ctx context.Context) (*client.Client, error) { return client.Open(ctx, ofClient) }))
 }

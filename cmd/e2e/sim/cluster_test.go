@@ -72,7 +72,7 @@ type cluster struct {
 	// What the operators have done.
 	replicas      int
 	snapshotTakes time.Duration // at least, because of the rate limit
-	hotBytes      int64         // that writeHot has written
+	hotBytes      int64         // written beside the loads and the ledger
 	hasTTL        bool
 	readOnly      promise
 	claims        map[string]claim // what commands have promised, by setting

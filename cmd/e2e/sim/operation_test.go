@@ -120,8 +120,29 @@ func drain(c *cluster, begun func()) {
 		c.achieve(words("drain %s --wait", s.id), c.ofNode(s, func(n *api.Node) bool { return n.Copies > 0 }))
 	} else {
 		c.achieve(words("drain %s", s.id), c.ofNode(s, func(n *api.Node) bool { return n.State == "up" }))
+		if c.chance(50) {
+			c.cancelDrain(s)
+		}
 	}
 	c.later = append(c.later, func() { c.undrain(s) })
+}
+
+// cancelDrain tries once. The drain may end first.
+func (c *cluster) cancelDrain(s *server) {
+	all, err := ask(c.world, c.rest.Operations)
+	if !c.answered("the operations", err) {
+		return
+	}
+	for i := range all.Operations {
+		op := &all.Operations[i]
+		if op.Kind != "drain" || op.Node != s.id || op.Ended != nil {
+			continue
+		}
+		c.causes++
+		if c.answered("a canceled drain", c.kring(words("operation cancel %d", op.ID)...).err()) {
+			c.verify("the exit code 0 of the cancel", c.ofNode(s, func(n *api.Node) bool { return n.State == "draining" }))
+		}
+	}
 }
 
 func (c *cluster) undrain(s *server) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 )
@@ -53,6 +54,25 @@ func (r *rivals) raceWatches(n int) {
 	})
 }
 
+// racePops lets two clients wait for one job.
+func (r *rivals) racePops(n int) {
+	key, takers := fmt.Sprint("jobs:", n), 0
+	defer r.beside(func() {
+		r.sleep(r.between(0, 500*time.Millisecond))
+		client := pick(r.world, r.overRedis...)
+		_, err := ask(r.world, func(ctx context.Context) (int64, error) { return client.RPush(ctx, key, n).Result() })
+		r.answered("RPUSH", err)
+	})()
+	r.race(func(int) {
+		client := pick(r.world, r.overRedis...)
+		_, err := ask(r.world, func(ctx context.Context) ([]string, error) { return client.BLPop(ctx, time.Second, key).Result() })
+		if r.answered("BLPOP", err) {
+			takers++
+		}
+	})
+	r.check(safety, takers < 2, "two clients have popped the only element of %s", key)
+}
+
 // collections are a list, a sorted set, a hash and a set. Each element is in exactly one of them.
 var collections = []string{"elements:list", "elements:sorted", "elements:hash", "elements:set"}
 
@@ -75,18 +95,17 @@ for _ = 1, 10 do
 end
 return 1`
 
-func allElements() (sorted []string) {
-	for i := range 200 {
-		sorted = append(sorted, fmt.Sprintf("%0100d", i))
-	}
-	return sorted
-}
-
+// fillCollections mostly uses elements with which the collections grow into trees, and shrink again.
 func (r *rivals) fillCollections() {
+	width := pick(r.world, 100, 600, 600)
+	for i := range 200 {
+		r.elements = append(r.elements, fmt.Sprintf("%0*d", width, i))
+	}
+	r.hotBytes += int64(len(r.elements) * width)
 	const script = `return redis.call('exists', unpack(KEYS)) > 0 or redis.call('rpush', KEYS[1], unpack(ARGV))`
 	r.await("the collections are filled", func() error {
 		_, err := ask(r.world, func(ctx context.Context) (any, error) {
-			return r.overRedis[0].Eval(ctx, script, collections, allElements()).Result()
+			return r.overRedis[0].Eval(ctx, script, collections, r.elements).Result()
 		})
 		return err
 	})
@@ -120,7 +139,7 @@ func (r *rivals) checkCollections() error {
 		found = append(found, a.(*redis.StringSliceCmd).Val()...)
 	}
 	slices.Sort(found)
-	want := allElements()
+	want := r.elements
 	r.check(safety, slices.Equal(found, want), "the collections have lost or repeated elements: they have %d of %d",
 		len(found), len(want))
 	return nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // rivalsPrefix has no key with a TTL, because a standby expires keys by its own clock.
@@ -24,6 +25,8 @@ type rivals struct {
 	*cluster
 	overREST  []*rest.Client // one for each gateway
 	overRedis []*redis.Client
+	overGo    *client.Client
+	elements  []string        // of the collections, sorted
 	renamed   map[string]bool // whether the rename of each key was acknowledged
 	unread    *unreadKeys
 	stopped   bool
@@ -36,12 +39,13 @@ func (c *cluster) startRivals() *rivals {
 	for _, address := range c.gateways() {
 		r.overREST = append(r.overREST, need(rest.New([]string{address})))
 	}
+	r.overGo = c.openClient()
 	r.fillCollections()
 	if c.security != nil || c.chance(40) { // some clusters stay without any token
 		r.useRevokedToken()
 	}
-	r.inTurn(r.repeatAtOnce, r.rename, r.unread.write)
-	r.inTurn(r.raceScripts, r.raceWatches, r.raceInCollections)
+	r.inTurn(r.repeatAtOnce, r.rename, r.unread.write, r.raceUpdates)
+	r.inTurn(r.raceScripts, r.raceWatches, r.raceInCollections, r.racePops)
 	return r
 }
 
@@ -66,6 +70,7 @@ func (r *rivals) stop() {
 func (r *rivals) audit(p *protection) {
 	r.await("the collections are read", r.checkCollections)
 	r.await("each renamed key has one name", r.brokenRename)
+	r.await("counts and folders agree with the keys", r.wrongCount)
 	r.unread.audit()
 	if p != nil {
 		p.awaitSameKeys(rivalsPrefix)
@@ -82,6 +87,27 @@ func (r *rivals) race(run func(side int)) {
 // repeatAtOnce sends one increment twice, as a proxy that hedges does.
 func (r *rivals) repeatAtOnce(n int) {
 	r.race(func(int) { r.incrementOnce(pick(r.world, r.overREST...), fmt.Sprint(rivalsPrefix, "once/", n)) })
+}
+
+// raceUpdates is raceClaims for the Go client.
+func (r *rivals) raceUpdates(n int) {
+	keys, winners := [][]byte{fmt.Append(nil, rivalsPrefix, "a/", n), fmt.Append(nil, rivalsPrefix, "b/", n)}, 0
+	r.race(func(side int) {
+		won, err := ask(r.world, func(ctx context.Context) (won bool, err error) {
+			err = r.overGo.Update(ctx, keys, func(read []client.OpResult) ([]client.Op, error) {
+				won = errors.Is(read[1-side].Err, client.ErrNotFound)
+				if !won {
+					return nil, nil
+				}
+				return []client.Op{{Key: keys[side], Value: []byte("x")}}, nil
+			})
+			return won, err
+		})
+		if r.answered("Update", err) && won {
+			winners++
+		}
+	})
+	r.check(safety, winners < 2, "with Update, two clients have each found the other's key absent: %s", keys)
 }
 
 // incrementOnce always sends the same idempotency key, so the sum must stay 1.
@@ -138,6 +164,27 @@ func (r *rivals) brokenRename() error {
 	return nil
 }
 
+// wrongCount counts the renamed keys, and their folders. Each folder has one key.
+func (r *rivals) wrongCount() error {
+	const prefix = rivalsPrefix + "renamed/"
+	values, err := r.export(prefix)
+	if err != nil {
+		return err
+	}
+	for _, separator := range [][]byte{nil, []byte("/")} {
+		count, err := ask(r.world, func(ctx context.Context) (uint64, error) {
+			return r.overGo.CountKeys(ctx, client.Range{Prefix: []byte(prefix), Separator: separator})
+		})
+		if err != nil {
+			return err
+		}
+		if count != uint64(len(values)) {
+			return fmt.Errorf("with the separator %q, %d keys count as %d", separator, len(values), count)
+		}
+	}
+	return nil
+}
+
 // useRevokedToken asks most often while a gateway starts, and may not know the tokens yet.
 func (r *rivals) useRevokedToken() {
 	created := r.insist(words("token create revoked --read %s", ledgerPrefix)).output
@@ -178,7 +225,7 @@ func TestRivals(t *testing.T) {
 		r := c.startRivals()
 		for _, what := range []string{
 			"an idempotency key", "a rename", "an expiry", "a script", "WATCH", "a move of elements", "collections",
-			"a revoked token",
+			"a revoked token", "Update", "BLPOP",
 		} {
 			c.await("checks of "+what, func() error {
 				if count := w.outcome.Counts["checked "+what]; count < 5 {
