@@ -14,11 +14,15 @@ func isLiveCoordinator(m Member) bool { return m.Role == RoleCoordinator && m.Al
 // seek finds the members that the configured addresses do not lead to, because those are out of date.
 //
 // While no coordinator is alive, it exchanges the list of members more often: this process may have missed the announcement of a new one.
+// So does a coordinator that has just started with data. Once the others see it alive, they stop calling it, although it
+// may have heard of only a few of them.
 // It also calls members that seem dead, because they may only have been cut off.
 func (g *Gossip) seek(ctx context.Context) {
+	began := time.Now()
 	for backoff.Pause(ctx, max(searchLeast, time.Duration(g.list.Load().NumMembers())*seekPerMember)) && !g.closed.Load() {
 		members := g.Members()
-		if address := informant(members, g.Addr()); address != "" {
+		newcomer := g.config.Role == RoleCoordinator && g.ClusterID() != "" && time.Since(began) < exchangeInterval
+		if address := informant(members, g.Addr(), newcomer); address != "" {
 			g.join(address)
 		}
 		if silent := g.withoutRemoved(missed(members, g.config.Role)); len(silent) > 0 {
@@ -47,10 +51,13 @@ func (g *Gossip) rejoin(address string, boot uint64) {
 	}
 }
 
-// informant returns the address of a random other live member; empty: there is none, or a coordinator is alive.
-func informant(members []Member, self string) string {
-	others := slices.DeleteFunc(slices.Clone(members), func(m Member) bool { return !m.Alive || m.Address == self })
-	if len(others) == 0 || slices.ContainsFunc(members, isLiveCoordinator) {
+// informant returns the address of a random other live node or gateway. It is empty if there is none, or if a
+// coordinator is alive and this process is no newcomer.
+func informant(members []Member, self string, newcomer bool) string {
+	others := slices.DeleteFunc(slices.Clone(members), func(m Member) bool {
+		return !m.Alive || m.Address == self || m.Role == RoleCoordinator
+	})
+	if len(others) == 0 || !newcomer && slices.ContainsFunc(members, isLiveCoordinator) {
 		return ""
 	}
 	return others[rand.IntN(len(others))].Address

@@ -84,10 +84,12 @@ func TestRejoinPause(t *testing.T) {
 	require.Equal(t, rejoinEvery, rejoinPause(make([]Member, 1000)))
 }
 
-func TestOnlyAMemberWithoutACoordinatorAsksOthers(t *testing.T) {
+func TestOnlyANewcomerOrAMemberWithoutACoordinatorAsksOthers(t *testing.T) {
 	members := []Member{{Role: RoleCoordinator, Address: "c"}, {Role: RoleNode, Address: "self", Alive: true}, {Role: RoleNode, Address: "n", Alive: true}}
-	require.Equal(t, "n", informant(members, "self"))
-	require.Empty(t, informant(members[:2], "self"))
+	require.Equal(t, "n", informant(members, "self", false))
+	require.Empty(t, informant(members[:2], "self", false))
 	members[0].Alive = true
-	require.Empty(t, informant(members, "self"))
+	require.Empty(t, informant(members, "self", false))
+	require.Equal(t, "n", informant(members, "self", true))
+	require.Empty(t, informant(members[:2], "self", true), "another new coordinator may know as little")
 }
