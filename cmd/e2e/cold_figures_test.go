@@ -157,7 +157,7 @@ func figureColdTutorial(t *testing.T) {
 	}
 	during("a node is killed right after the bulk load, and starts again", func() {
 		require.NoError(t, c.Kill("n2"))
-		await.Until(t, "the node is missed", func() bool { return strings.Contains(c.ok(t, "nodes"), "down") })
+		await.Until(t, "the node is missed", func() bool { return strings.Contains(c.ok(t, "members"), "down") })
 		require.NoError(t, c.Start("n2"))
 	})
 	during("a fourth node joins", func() {
