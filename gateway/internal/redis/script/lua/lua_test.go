@@ -26,6 +26,12 @@ func TestPrograms(t *testing.T) {
 		"local t = {}\nreturn t.a.b":                                                                      "test:2: attempt to index field 'a' (a nil value)",
 		"return ('x'):rep()":                                                                              "test:1: bad argument #1 to 'rep' (number expected, got no value)",
 		"if true then\nreturn 1":                                                                          "test:2: 'end' expected (to close 'if' at line 1) near '<eof>'",
+
+		"return table.foreach({a = 1}, function(k, v) return k .. v end)":              "a1",
+		"return table.foreachi({5, 6}, function(i, v) if v > 5 then return i end end)": "2",
+		"return pcall(error, 'x', 0)":                                                  "false x",
+		"local m = {__lt = rawequal} return setmetatable({}, m) < setmetatable({}, m)": "false",
+		"local a" + strings.Repeat(", a", 200):                                         "test:1: main function has more than 200 local variables",
 	} {
 		var got []string
 		program, err := Compile("test", text)

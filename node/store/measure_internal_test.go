@@ -1,0 +1,13 @@
+package store
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestBetweenTwoKeys(t *testing.T) {
+	for _, c := range [][3]string{{"ka", "kc", "ke"}, {"kaz", "kb", "kbz"}, {"k", "k\x01", "k\x02"}, {"k", "k", "k"}} {
+		require.Equal(t, c[1], string(between([]byte(c[0]), []byte(c[2]))))
+	}
+}
