@@ -58,10 +58,9 @@ func abilitiesOf(s store.Store) (a abilities) {
 
 // resolve finds an ability in s. A store that wraps another one keeps that store's abilities if it has Unwrap.
 func resolve[T any](s store.Store, ability *T) {
-	switch s := s.(type) {
-	case T:
-		*ability = s
-	case interface{ Unwrap() store.Store }:
-		resolve(s.Unwrap(), ability)
+	if found, ok := s.(T); ok {
+		*ability = found
+	} else if wrapper, ok := s.(interface{ Unwrap() store.Store }); ok {
+		resolve(wrapper.Unwrap(), ability)
 	}
 }
