@@ -73,19 +73,7 @@ func (t Tables) Repair(ctx context.Context, numbers []uint64, begin func(keyspan
 // findDamage returns the tables that have ranges to replace, and these ranges. It passes the other tables to forget.
 func (t Tables) findDamage(ctx context.Context, numbers []uint64, forget func(uint64)) (bad []uint64, all []keyspan.Span, err error) {
 	for _, number := range numbers {
-		levels, err := t.DB.SSTables()
-		if err != nil {
-			return nil, nil, diskio.DataError(err)
-		}
-		table := t.Table(number, func(int) error { return ctx.Err() })
-		parts, excised := table.parts(levels)
-		if len(parts) > 0 {
-			err = table.Verify()
-		}
-		var spans []keyspan.Span
-		if diskio.Unreadable(err) {
-			spans, err = table.badSpans(parts, excised)
-		}
+		spans, err := t.damageOf(ctx, number)
 		switch {
 		case err != nil:
 			return nil, nil, err
@@ -96,6 +84,34 @@ func (t Tables) findDamage(ctx context.Context, numbers []uint64, forget func(ui
 		}
 	}
 	return bad, all, nil
+}
+
+// damageOf returns the ranges to replace in one table.
+func (t Tables) damageOf(ctx context.Context, number uint64) ([]keyspan.Span, error) {
+	levels, err := t.DB.SSTables()
+	if err != nil {
+		return nil, diskio.DataError(err)
+	}
+	table := t.Table(number, func(int) error { return ctx.Err() })
+	parts, excised := table.parts(levels)
+	if len(parts) > 0 {
+		err = table.Verify()
+	}
+	if !diskio.Unreadable(err) {
+		return nil, err
+	}
+	spans, err := table.badSpans(parts, excised)
+	if err != nil {
+		return nil, err
+	}
+	// A compaction may have deleted the file meanwhile, which is no damage.
+	if levels, err = t.DB.SSTables(); err != nil {
+		return nil, diskio.DataError(err)
+	}
+	if inUse, _ := table.parts(levels); len(inUse) == 0 {
+		return nil, nil
+	}
+	return spans, nil
 }
 
 // replace does all steps for one range.
