@@ -18,15 +18,17 @@ import (
 
 const (
 	// urgentSublevels is how many runs of flushed data may wait for a compaction before flushes and compactions stop
-	// pausing. At 12 runs, Pebble blocks writes.
+	// pausing.
 	urgentSublevels = 8
+	// With stallSublevels runs, flushes wait for compactions (awaitCompactions). With maxSublevels, Pebble blocks writes even if it cannot compact.
+	stallSublevels, maxSublevels = 12, 1000
 	// With fewer runs than yieldSublevels, they make way for moves. The gap up to urgentSublevels lets them catch up with their usual
 	// pauses. If flushes follow each other within yieldAfter, as those of small copies do, the runs could block writes within a few pauses.
 	yieldSublevels, yieldAfter = 5, 500 * time.Millisecond
-	// With so many runs, a compaction without room stops the store. It would otherwise hang soon.
+	// With so many runs, a compaction without room stops the store. Further flushes would only fill the disk.
 	lastSublevels = 11
-	// categoryCompaction is Pebble's name for the writes of compactions.
-	categoryCompaction vfs.DiskWriteCategory = "pebble-compaction"
+	// These are Pebble's names for the writes of compactions and flushes.
+	categoryCompaction, categoryFlush vfs.DiskWriteCategory = "pebble-compaction", "pebble-memtable-flush"
 	// writeAtOnce is how much of a table is written in one system call. Pebble's 4 KiB take three times the CPU time in the kernel.
 	writeAtOnce = 64 << 10
 )
@@ -34,6 +36,7 @@ const (
 // background knows how urgent flushes and compactions are.
 type background struct {
 	pacer     *pacer.Pacer
+	scheduler *scheduler
 	db        atomic.Pointer[pebble.DB] // nil until it is open
 	closing   atomic.Bool               // they must not pause
 	sublevels atomic.Int32              // runs in Pebble's level 0, see countRuns
@@ -55,6 +58,17 @@ func (b *background) noteFlush(pebble.FlushInfo) {
 func (b *background) countRuns() {
 	if db := b.db.Load(); db != nil && b.outdated.Swap(false) {
 		b.sublevels.Store(db.Metrics().Levels[0].Sublevels)
+	}
+}
+
+// awaitCompactions delays a flush while level 0 has too many runs, so that writes stall once the memtables are full. Unlike Pebble's own
+// write stall, it waits only while compactions run. Pebble cannot compact a damaged table, and the repair of that table needs flushes.
+func (b *background) awaitCompactions() {
+	for b.countRuns(); b.sublevels.Load() >= stallSublevels; b.countRuns() {
+		running := b.scheduler.awaitProgress()
+		if !running {
+			return
+		}
 	}
 }
 
@@ -100,6 +114,9 @@ func (f backgroundFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 		table.space, table.leave = f.space, f.space.margin()
 		table.work = f.background.begin(pacer.Compaction, func() bool { return !f.space.low() })
 	} else {
+		if category == categoryFlush {
+			f.background.awaitCompactions()
+		}
 		table.work = f.background.begin(pacer.Flush, f.background.unhurried.Load)
 	}
 	return table, nil

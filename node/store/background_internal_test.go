@@ -160,6 +160,29 @@ func TestPausesFollowTheBacklog(t *testing.T) {
 	})
 }
 
+func TestFlushesWaitForSlowCompactions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}
+		o := Options{FS: fs, MemTableBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
+		require.NoError(t, fs.MkdirAll("data", 0o700))
+		db, _, err := openData(&manifest{fs: fs, dir: "data"}, o, &background{pacer: pacer.New()}, &space{fs: fs}, func(err error) { t.Error(err) })
+		require.NoError(t, err)
+		done := make(chan error, 1)
+		go func() {
+			var err error
+			for range 2 * stallSublevels {
+				err = firstError(err, db.Set([]byte("key"), nil, pebble.NoSync), db.Flush())
+			}
+			done <- err
+		}()
+		<-time.After(time.Minute)
+		runs := db.Metrics().Levels[0].Sublevels
+		close(fs.release)
+		require.NoError(t, firstError(<-done, db.Close()))
+		require.EqualValues(t, stallSublevels, runs)
+	})
+}
+
 // tightFS reports free bytes, but takes only so many as are left.
 type tightFS struct {
 	vfs.FS

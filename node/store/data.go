@@ -35,6 +35,7 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 	cache := pebble.NewCache(o.CacheBytes + 2*o.MemTableBytes)
 	defer cache.Unref() // the database holds its own reference
 	scheduler := newScheduler()
+	background.scheduler = scheduler
 	events := &pebble.EventListener{
 		BackgroundError: func(err error) { fail(err); scheduler.afterError(err) },
 		FlushEnd:        background.noteFlush,
@@ -54,6 +55,7 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 		MemTableSize:       uint64(o.MemTableBytes),
 		// Writes stall only when three memtables wait for a flush.
 		MemTableStopWritesThreshold: 4,
+		L0StopWritesThreshold:       maxSublevels,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, 2 },
 		MaxManifestFileSize:         manifestBytes,
 		MaxOpenFiles:                500,

@@ -208,6 +208,39 @@ func TestCompactionsSurviveADamagedTable(t *testing.T) {
 	w.requireRepaired()
 }
 
+// lateCompactionsFS lets compactions wait until release is closed.
+type lateCompactionsFS struct {
+	vfs.FS
+	release chan struct{}
+}
+
+func (f lateCompactionsFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == "pebble-compaction" {
+		<-f.release
+	}
+	return f.FS.Create(name, category)
+}
+
+// A damaged table in level 0 makes every compaction of that level fail. Neither flushes nor the repair may wait for one.
+func TestFlushesPassADamagedTable(t *testing.T) {
+	w := newTwins(t)
+	fs := lateCompactionsFS{vfs.Default, make(chan struct{})}
+	w.options.FS = fs
+	w.open()
+	for i := range uint64(twinKeys) {
+		w.write(entry.Entry{Op: entry.OpPut, Key: []byte(twinKey(i + 1)), Value: []byte(storetest.Noise(i, 600))})
+	}
+	require.NoError(t, w.local.Flush())
+	w.flip()
+	close(fs.release)
+	require.NotEmpty(t, w.unreadable())
+	for range 20 {
+		w.write(entry.Entry{Op: entry.OpPut, Key: []byte(twinKey(1)), Value: []byte("new")})
+		require.NoError(t, w.local.Flush())
+	}
+	w.requireRepaired()
+}
+
 // TestDamageIsRememberedOverARestart lets a repair fail, because the source answers nothing.
 func TestDamageIsRememberedOverARestart(t *testing.T) {
 	l, fs, file := damagedValues(t)

@@ -27,7 +27,8 @@ type scheduler struct {
 	mu       sync.Mutex // taken after Pebble's locks
 	opened   bool       // pebble.Open has returned
 	running  int
-	failure  error // of the last compaction that has failed in a table, or had no room; nil: none
+	progress chan struct{} // closed when run has next looked for work; nil: no compaction runs or can start
+	failure  error         // of the last compaction that has failed in a table, or had no room; nil: none
 	resumeAt time.Time
 }
 
@@ -91,6 +92,9 @@ func (s *scheduler) take() (ok bool, pause time.Duration) {
 		return false, pause
 	}
 	s.running++
+	if s.progress == nil {
+		s.progress = make(chan struct{})
+	}
 	return true, 0
 }
 
@@ -116,10 +120,40 @@ func (s *scheduler) run() {
 		if ok {
 			s.give()
 		}
+		s.reportProgress()
 		again = nil
 		if pause > 0 {
 			again = time.After(pause)
 		}
+	}
+}
+
+// reportProgress wakes the callers of awaitProgress. Only run calls it, so that the moment between two compactions does not look idle.
+func (s *scheduler) reportProgress() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.progress != nil {
+		close(s.progress)
+	}
+	s.progress = nil
+	if s.running > 0 {
+		s.progress = make(chan struct{})
+	}
+}
+
+// awaitProgress waits until a compaction may have ended. It returns false if there is none to wait for.
+func (s *scheduler) awaitProgress() bool {
+	s.mu.Lock()
+	progress := s.progress
+	s.mu.Unlock()
+	if progress == nil {
+		return false
+	}
+	select {
+	case <-progress:
+		return true
+	case <-s.stop:
+		return false
 	}
 }
 

@@ -140,8 +140,8 @@ func (r *Repairer) stuck() error {
 	return r.overdue()
 }
 
-// overdue returns damage that no attempt is about to repair. An attempt may never end: while Pebble cannot compact a
-// damaged table, it may block all writes. mu must be held.
+// overdue returns damage that no attempt is about to repair. An attempt may never end: after very many flushes that
+// it cannot compact, Pebble blocks all writes. mu must be held.
 func (r *Repairer) overdue() error {
 	if r.found == nil && !r.tablesSince.IsZero() && time.Since(r.tablesSince) >= replaceAfter {
 		return errors.Join(fmt.Errorf("a table has been damaged for over %v", replaceAfter), r.failure)
