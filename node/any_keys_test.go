@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -213,8 +214,11 @@ func TestAnyKeysWaitForTheLevel(t *testing.T) {
 }
 
 // TestLargestTransactions also covers value files: only the entry that commits a value may separate it.
-func TestLargestTransactions(t *testing.T) {
-	c := newCluster(t, 3, anyKeys)
+// It runs on virtual time, because a slow machine may need longer for such a value than the home waits for a vote.
+func TestLargestTransactions(t *testing.T) { bubble.Run(t, testLargestTransactions) }
+
+func testLargestTransactions(t *testing.T) {
+	c := newVirtual(t, 3, anyKeys)
 	cl, ctx := c.client(), t.Context()
 	a, b := keyIn(0, "a"), keyIn(1, "b")
 	large := bytes.Repeat([]byte("0123456789abcdef"), client.MaxAtomicBytes/16)[:client.MaxAtomicBytes-100]
