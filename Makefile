@@ -34,7 +34,11 @@ TOOLS   := $(BIN)/tools
 STAMPS  := $(TOOLS)/.stamps
 SCRATCH := $(BIN)/proto-check
 BEFORE  := $(BIN)/proto-before
-VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
+
+# A copy of the source may lack git's history. Its version is then the number alone.
+NUMBER  := $(shell cat cmd/kring/VERSION)
+COMMIT  := $(if $(wildcard .git),$(shell git describe --always --dirty --abbrev=8 --exclude '*' 2>/dev/null))
+VERSION ?= $(NUMBER)$(addprefix +,$(COMMIT))
 
 # With the same flags, `make build`, the tests and the packages share each compiled package.
 # Without cgo the binary needs no C library, so that it runs on every Linux. Only the race detector needs cgo.
@@ -191,6 +195,7 @@ package: $(TOOLS)/nfpm
 	$(FILES)/bin/kring completion zsh > $(SHARE)/zsh/site-functions/_kring
 	$(FILES)/bin/kring completion fish > $(SHARE)/fish/vendor_completions.d/kring.fish
 	cp LICENSE README.md CHANGELOG.md deploy/kring.yaml $(SHARE)/doc/kring
+	cp -r --parents docs bench/results $(SHARE)/doc/kring
 	for unit in deploy/systemd/*; do sed 's|/usr/local/bin/|/usr/bin/|' $$unit > $(FILES)/lib/systemd/system/$$(basename $$unit); done
 	tar -czf $(PACKAGE)/kring_$(PACKAGE_VERSION)_linux_$(PACKAGE_ARCH).tar.gz --owner=0 --group=0 --transform 's|^\.|kring|' -C $(FILES) .
 	for packager in deb rpm; do $(TOOLS)/nfpm package -f deploy/package/nfpm.yaml -p $$packager -t $(PACKAGE) || exit 1; done
@@ -203,7 +208,7 @@ package-test: package
 
 # Docker if it runs, else Podman.
 ENGINE     ?= $(shell docker version >/dev/null 2>&1 && echo docker || echo podman)
-IMAGE      ?= localhost/kring:dev
+IMAGE      ?= localhost/kring:$(NUMBER) localhost/kring:dev
 IMAGE_ARCH ?= $(shell $(GO) env GOARCH)
 CONTEXT    := $(BIN)/image
 
@@ -220,7 +225,7 @@ image:
 		--label org.opencontainers.image.title=Kring --label org.opencontainers.image.description='A distributed key-value store' \
 		--label org.opencontainers.image.licenses=Apache-2.0 --label org.opencontainers.image.version=$(VERSION) \
 		--label org.opencontainers.image.revision=$(shell git rev-parse HEAD 2>/dev/null) \
-		-t $(IMAGE) -f deploy/container/Containerfile $(CONTEXT)
+		$(addprefix -t ,$(IMAGE)) -f deploy/container/Containerfile $(CONTEXT)
 
 # Both need root on Debian, and install what is missing. They are no part of .ci/run, because they take too long.
 test-containers:
@@ -268,16 +273,14 @@ proto: $(GENERATORS)
 proto-lint: $(TOOLS)/buf
 	cd proto && $(TOOLS)/buf lint && $(TOOLS)/buf format -d --exit-code
 
-# What the protocol must stay compatible with: the last release, before there is one the main branch, and where that is not
-# known either (a clone without a remote) what was committed last. `make lint PROTO_BASE=` compares with nothing.
-PROTO_BASE ?= $(shell git describe --tags --match 'v*' --abbrev=0 2>/dev/null || \
-	git rev-parse -q --verify origin/main 2>/dev/null || git rev-parse -q --verify HEAD 2>/dev/null)
+# The protocol must stay compatible with the last release.
+PROTO_BASE ?= $(shell awk '/^[0-9]/ { commit = $$3 } END { print commit }' .ci/releases.txt)
 
 # A copy of the base's files, not buf's own reading of git: that wants history, which shallow clones lack.
 proto-breaking: $(TOOLS)/buf
 	@base='$(PROTO_BASE)'; \
 	if [ -z "$$base" ] || ! git rev-parse -q --verify "$$base:proto/buf.yaml" >/dev/null 2>&1; then \
-		echo 'buf breaking: skipped, there is no earlier protocol here to compare with'; exit 0; \
+		echo 'buf breaking: skipped, this copy lacks the commit of the last release'; exit 0; \
 	fi; \
 	rm -rf $(BEFORE) && mkdir -p $(BEFORE) && \
 	git archive -o $(BEFORE)/proto.tar "$$base" proto && tar -xf $(BEFORE)/proto.tar -C $(BEFORE) && \

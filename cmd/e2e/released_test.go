@@ -21,7 +21,7 @@ import (
 
 // release is a line of .ci/releases.txt.
 type release struct {
-	name   string
+	name   string // its version
 	level  uint32 // the highest that it supports
 	commit string
 }
@@ -59,30 +59,52 @@ func releaseNamed(t *testing.T, name string) release {
 	return all[i]
 }
 
+// currentVersion returns the version of this source.
+func currentVersion(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile("../kring/VERSION")
+	require.NoError(t, err)
+	return strings.TrimSpace(string(text))
+}
+
+func versionParts(t *testing.T, version string) []int {
+	t.Helper()
+	parts := make([]int, 3)
+	_, err := fmt.Sscanf(version, "%d.%d.%d", &parts[0], &parts[1], &parts[2])
+	require.NoError(t, err, version)
+	return parts
+}
+
 func TestChangelogHasTheReleases(t *testing.T) {
 	text, err := os.ReadFile("../../CHANGELOG.md")
 	require.NoError(t, err)
-	var headings, names []string
+	var headings []string
 	for _, found := range regexp.MustCompile(`(?m)^## (\S+)`).FindAllStringSubmatch(string(text), -1) {
 		headings = append(headings, found[1])
 	}
-	newer := uint32(ring.NewestLevel)
+	newer := release{name: currentVersion(t), level: uint32(ring.NewestLevel)}
+	names := []string{newer.name}
 	for _, r := range slices.Backward(releases(t)) {
-		require.True(t, len(r.commit) == 40 && strings.HasPrefix(r.commit, r.name), "the commit of %s", r.name)
-		require.LessOrEqual(t, r.level, newer, "the level of %s", r.name)
-		names, newer = append(names, r.name), r.level
+		require.Regexp(t, `^[0-9a-f]{40}$`, r.commit, "the commit of %s", r.name)
+		require.LessOrEqual(t, r.level, newer.level, "the level of %s", r.name)
+		order := slices.Compare(versionParts(t, r.name), versionParts(t, newer.name))
+		require.Negative(t, order, "%s must be lower than %s", r.name, newer.name)
+		names, newer = append(names, r.name), r
 	}
-	require.Equal(t, append([]string{"Unreleased"}, names...), headings)
+	require.Equal(t, names, headings)
 }
 
-// The guides describe commands and flags that older releases lack.
-func TestDeploymentInstallsTheNewestRelease(t *testing.T) {
-	text, err := os.ReadFile("../../docs/deploy.md")
+// The guides describe commands and flags that older releases lack, and the module's path is no published address.
+func TestManualInstallsItsOwnCheckout(t *testing.T) {
+	guides, err := filepath.Glob("../../docs/*.md")
 	require.NoError(t, err)
-	all := releases(t)
-	checkouts := regexp.MustCompile(`git checkout [\w.-]+`).FindAllString(string(text), -1)
-	require.Equal(t, []string{"git checkout " + all[len(all)-1].name}, checkouts,
-		"docs/deploy.md must install the last release of .ci/releases.txt")
+	require.NotEmpty(t, guides)
+	otherSource := regexp.MustCompile(`git checkout \S+|(git clone|go get|go install) \S*github\.com/kringdb\S*`)
+	for _, page := range append(guides, "../../README.md") {
+		text, err := os.ReadFile(page)
+		require.NoError(t, err)
+		require.Empty(t, otherSource.FindAllString(string(text), -1), page)
+	}
 }
 
 // releasedBinary returns the binary of a release, built from the repository's history. Its source is beside it, in "source".

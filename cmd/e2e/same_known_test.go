@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// unreleased stands for the version of this source.
 const unreleased = "Unreleased"
 
 // difference is a deliberate change of an answer. Its regular expressions select it, and an empty one matches everything.
@@ -33,74 +34,74 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
-		section: unreleased, words: "With `current=true`", reason: "the release refused the new parameters",
+		section: "0.10.0", words: "With `current=true`", reason: "the release refused the new parameters",
 		was: `^answer: 400 [^\n]*unknown query parameter \\"(current|separator|separator_base64|skip_renewals)\\"`,
 	},
 	{
-		section: "3ccf2dbb", words: "A header is refused only if", reason: "the release refused the whole request",
+		section: "0.9.0", words: "A header is refused only if", reason: "the release refused the whole request",
 		was: `^answer: 400 [^\n]*(would not be stored|Kring-TTL is a header|Content-Range: a value|have no effect here)`,
 	},
 	{
-		section: "3ccf2dbb", words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "the release refused it",
+		section: "0.9.0", words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "the release refused it",
 		was: `is given twice|_base64=?, not both|have a name twice|must be \* or a list`,
 	},
 	{
-		section: "3ccf2dbb", words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "likewise, in an answer without a body",
+		section: "0.9.0", words: "A parameter, field, condition or `Idempotency-Key` may appear twice", reason: "likewise, in an answer without a body",
 		request: `^HEAD .*with a repeated parameter`, was: `^answer: 400`,
 	},
 	{
-		section: "3ccf2dbb", words: "A line of a batch may have fields that cannot change its result", reason: "the release refused the line",
+		section: "0.9.0", words: "A line of a batch may have fields that cannot change its result", reason: "the release refused the line",
 		was: `(value|expires) is for put only|by is for incr only|ttl is for put, incr|complete and keys are for|only put stores|give ttl or expires`,
 	},
 	{
-		section: "3ccf2dbb", words: "also succeeds if the key is gone", reason: "the key is absent, as the line asks, and no newer version is at risk",
+		section: "0.9.0", words: "also succeeds if the key is gone", reason: "the key is absent, as the line asks, and no newer version is at risk",
 		request: `"op":"delete"[^\n]*"version"|listing [^\n]*"op":"delete"`, was: `does not exist[^\n]*precondition_failed`,
 	},
 	{
-		section: "3ccf2dbb", words: "also succeeds if the key is gone", reason: "the line writes nothing, so it has no version and nothing to replay",
+		section: "0.9.0", words: "also succeeds if the key is gone", reason: "the line writes nothing, so it has no version and nothing to replay",
 		request: `Idempotency-Key.*("op":"delete"[^\n]*"version"|listing [^\n]*"op":"delete")`, change: `body\d\.(version|replayed): .* → absent`,
 	},
 	{
-		section: "3ccf2dbb", words: "The puts of a batch store its `Kring-Meta-*`", reason: "a release either dropped the header, or refused it",
+		section: "0.9.0", words: "The puts of a batch store its `Kring-Meta-*`", reason: "a release either dropped the header, or refused it",
 		request: `/v1/batch.*Kring-Meta-Writer`, change: `header\.Kring-Meta-Writer: absent`,
 	},
 	{
-		section: "3ccf2dbb", words: "New fields in REST", reason: "programs ignore fields that they do not know",
+		section: "0.9.0", words: "New fields in REST", reason: "programs ignore fields that they do not know",
 		change: `\.(report\.down|progress\.label|lost_zones|silent): absent`,
 	},
-	{section: "3ccf2dbb", words: "`chosen` has the limits", reason: "programs ignore fields that they do not know", change: `\.chosen[.\w]*: absent`},
+	{section: "0.9.0", words: "`chosen` has the limits", reason: "programs ignore fields that they do not know", change: `\.chosen[.\w]*: absent`},
 	{
-		section: "43400d19", words: "Batches and locks refuse `If-Match` and `If-None-Match`. Writes refuse `Kring-TTL`, `Content-Range`",
+		section: "0.8.0", words: "Batches and locks refuse `If-Match` and `If-None-Match`. Writes refuse `Kring-TTL`, `Content-Range`",
 		reason: "the write ignored what the header asked for", now: `Kring-TTL is a header|Content-Range: a value|have no effect here|"(error|detail)":"(line \d+: )?If-\S+ must be`,
 	},
 	{
-		section: "43400d19", words: "A line of a batch is refused if it would ignore a field", reason: "the line did something else than it asked for",
+		section: "0.8.0", words: "A line of a batch is refused if it would ignore a field", reason: "the line did something else than it asked for",
 		request: `"(expires|complete|keys|version|meta|meta_base64|content_type|content_encoding)"`,
 		now:     `expires is for put only|give ttl or expires|ttl and expires differ|only put stores|complete (and keys are|is) for|have a name twice|version is for`,
 	},
 	{
-		section: "43400d19", words: "it is now a condition", reason: "the line changed a newer version than it named",
+		section: "0.8.0", words: "it is now a condition", reason: "the line changed a newer version than it named",
 		request: `"version"|the listing`, now: `the current version is|has version`,
 	},
 	{
-		section: "43400d19", words: "it is now a condition", reason: "the line accepted an absent key for the version that it named",
+		section: "0.8.0", words: "it is now a condition", reason: "the line accepted an absent key for the version that it named",
 		request: `"op":"(incr|check)"[^\n]*"version"`, now: `does not exist[^\n]*precondition_failed`,
 	},
 	{
-		section: "43400d19", words: "A transaction honours `summary=` and `quiet=`", reason: "the answer had other lines than the request asked for",
+		section: "0.8.0", words: "A transaction honours `summary=` and `quiet=`", reason: "the answer had other lines than the request asked for",
 		request: `^POST /v1/batch\?(\S*atomic=true\S*(quiet|summary)=true|\S*(quiet|summary)=true\S*atomic=true)`, change: `^(answer|repeat)\.body`,
 	},
 	{
-		section: "43400d19", words: "`complete` or `keys` beside other fields", reason: "the release skipped an operation without an answer",
+		section: "0.8.0", words: "`complete` or `keys` beside other fields", reason: "the release skipped an operation without an answer",
 		request: `"complete":true,[^\n]*"(key|prefix)"`, now: `bad_request`,
 	},
-	{section: "43400d19", words: "`GET /writablez`", reason: "a new route", request: `^GET /(writablez|\?|\n)`},
-	{section: "43400d19", words: "`kring groups` without arguments", reason: "it was an error", request: `^kring groups$`},
-	{section: "43400d19", words: "The gateway names the state of a node (`label`", reason: "a new field", change: `\.label: absent`},
-	// The list begins after dff0563d. Of the earlier changes, it knows only that additions are harmless.
-	{section: "dff0563d", words: "### Added", reason: "a new field or header", change: `: absent → `, was: `^answer: (2|3|exit 0)`, now: `^answer: (2|3|exit 0)`},
+	{section: "0.8.0", words: "`GET /writablez`", reason: "a new route", request: `^GET /(writablez|\?|\n)`},
+	{section: "0.8.0", words: "`kring groups` without arguments", reason: "it was an error", request: `^kring groups$`},
+	{section: "0.8.0", words: "The gateway names the state of a node (`label`", reason: "a new field", change: `\.label: absent`},
+	// The list begins after 0.7.0. Of the earlier changes, it knows only that additions are harmless.
+	{section: "0.7.0", words: "### Added", reason: "a new field or header", change: `: absent → `, was: `^answer: (2|3|exit 0)`, now: `^answer: (2|3|exit 0)`},
 	{
-		section: "dff0563d", words: "### Added", reason: "a new route, parameter, field or command",
+		section: "0.7.0", words: "### Added", reason: "a new route, parameter, field or command",
 		was: `no_route|method_not_allowed|unknown query parameter|is not a field|op is \\"|^answer: exit 2`,
 	},
 }
@@ -124,6 +125,7 @@ func TestChangelogNamesTheKnownDifferences(t *testing.T) {
 		words := strings.Fields(section)
 		sections[words[0]] = strings.Join(words, " ")
 	}
+	sections[unreleased] = sections[currentVersion(t)]
 	for _, d := range knownDifferences {
 		require.True(t, d.words != "" && strings.Contains(sections[d.section], d.words), "the section %s lacks %q", d.section, d.words)
 		require.NotEmpty(t, d.reason, d.words)

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
+	_ "embed"
 	"fmt"
 	"runtime"
-	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,18 +14,15 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-// version is set by the build. If it is empty, the version of the module is used.
+// versionFile is the version number of this source. The Makefile, the packages and the chart read the same file.
+//
+//go:embed VERSION
+var versionFile string
+
+// version is set by the Makefile, which appends the commit to the number.
 var version = ""
 
-func versionName() string {
-	if version != "" {
-		return version
-	}
-	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "" && info.Main.Version != "(devel)" {
-		return info.Main.Version
-	}
-	return "dev"
-}
+func versionName() string { return cmp.Or(version, strings.TrimSpace(versionFile)) }
 
 // versionLine returns the output of kring version and kring --version.
 func versionLine() string {

@@ -4,7 +4,6 @@ arch: ${PACKAGE_ARCH}
 version: ${PACKAGE_VERSION}
 section: database
 maintainer: Kring developers <kringdb@users.noreply.github.com>
-homepage: https://github.com/kringdb/kring
 license: Apache-2.0
 description: |
   Distributed key-value store

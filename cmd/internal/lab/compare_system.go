@@ -91,7 +91,7 @@ func openComparedCluster(ctx context.Context, s experiment.Setup, version string
 	return running, err
 }
 
-// raiseLevel enables all features of a cluster. Clusters of 61aefd2 and before start at level 0, which has no transactions.
+// raiseLevel enables all features of a cluster. Clusters of 0.3.0 and before start at level 0, which has no transactions.
 func raiseLevel(ctx context.Context, t *local.Topology) error {
 	gateway, err := rest.New([]string{t.First(local.Gateway).Endpoint()})
 	if err != nil {
