@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/durable"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/access"
 )
@@ -79,5 +80,5 @@ func (d *dev) firstToken(ctx context.Context, path string) (text []byte, err err
 	if err != nil {
 		return nil, err
 	}
-	return []byte(secret), os.WriteFile(path, []byte(secret+"\n"), 0o600)
+	return []byte(secret), durable.WriteFile(path, []byte(secret+"\n"), 0o600)
 }

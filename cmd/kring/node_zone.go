@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -14,7 +13,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/kubernetes"
-	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/internal/durable"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -93,7 +92,7 @@ func (f *zoneFlags) findWith(
 	if joined == string(last) {
 		return joined, nil
 	}
-	err = output.ReplaceFile(path, 0o640, func(w io.Writer) error { _, err := io.WriteString(w, joined); return err })
+	err = durable.WriteFile(path, []byte(joined), 0o640)
 	if err != nil {
 		logger.Warn("the zone is not saved for the next start", "error", err)
 	}

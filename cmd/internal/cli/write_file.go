@@ -9,7 +9,7 @@ import (
 	"regexp"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/internal/durable"
 )
 
 // openFile matches the paths of files that the process has open. The shell may have opened them to append.
@@ -21,13 +21,13 @@ func WriteFile(ctx context.Context, path string, stdout io.Writer, write func(io
 	if path != "" && path != "-" && path != "/dev/stdout" {
 		info, err := os.Stat(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			return output.ReplaceFile(path, 0o644, write)
+			return durable.ReplaceFile(path, 0o644, write)
 		}
 		if err != nil {
 			return err
 		}
 		if info.Mode().IsRegular() && !openFile.MatchString(path) {
-			return output.ReplaceFile(path, info.Mode().Perm(), write)
+			return durable.ReplaceFile(path, info.Mode().Perm(), write)
 		}
 	}
 	return Printing(ctx, func() error {

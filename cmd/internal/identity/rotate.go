@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/kringdb/kring/internal/durable"
 )
 
 // The files of a cluster's identities, besides one for each role.
@@ -31,20 +33,33 @@ func modeOf(role Role) fs.FileMode {
 // Write writes the identities of a cluster to a folder that only its owner can read, and the authorities that clients
 // trust.
 func Write(dir string, identities map[Role]*Identity, clients []*x509.Certificate) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := durable.MkdirAll(dir); err != nil {
 		return err
 	}
-	files, err := Files(identities, clients)
-	if err != nil {
+	if err := writeRoles(dir, identities); err != nil {
 		return err
 	}
-	for _, role := range Roles() {
-		name := string(role) + ".pem"
-		if err := replace(filepath.Join(dir, name), files[name], modeOf(role)); err != nil {
+	return writeClients(dir, clients)
+}
+
+// writeOrder ends with the nodes' file, from which Rotate learns that a step is complete.
+var writeOrder = []Role{Coordinator, Gateway, Admin, Node}
+
+func writeRoles(dir string, identities map[Role]*Identity) error {
+	for _, role := range writeOrder {
+		text, err := identities[role].Encode()
+		if err != nil {
+			return err
+		}
+		if err := durable.WriteFile(filepath.Join(dir, string(role)+".pem"), text, modeOf(role)); err != nil {
 			return err
 		}
 	}
-	return replace(filepath.Join(dir, clientsFile), files[clientsFile], 0o644)
+	return nil
+}
+
+func writeClients(dir string, clients []*x509.Certificate) error {
+	return durable.WriteFile(filepath.Join(dir, clientsFile), encodeClients(clients), 0o644)
 }
 
 // Files returns the contents of the files that Write writes, by name.
@@ -57,27 +72,15 @@ func Files(identities map[Role]*Identity, clients []*x509.Certificate) (map[stri
 		}
 		files[string(role)+".pem"] = text
 	}
-	var trusted bytes.Buffer
-	for _, c := range clients {
-		if err := pem.Encode(&trusted, &pem.Block{Type: blockCertificate, Bytes: c.Raw}); err != nil {
-			return nil, err
-		}
-	}
-	files[clientsFile] = trusted.Bytes()
+	files[clientsFile] = encodeClients(clients)
 	return files, nil
 }
 
-// replace writes a file under another name first, so that no member reads half of it.
-func replace(path string, text []byte, mode fs.FileMode) error {
-	temporary := path + ".new"
-	err := os.WriteFile(temporary, text, mode)
-	if err == nil {
-		err = os.Chmod(temporary, mode) // whatever the umask is
+func encodeClients(clients []*x509.Certificate) (text []byte) {
+	for _, c := range clients {
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: blockCertificate, Bytes: c.Raw})...)
 	}
-	if err != nil {
-		return err
-	}
-	return os.Rename(temporary, path)
+	return text
 }
 
 // Read returns the identities in a folder.
@@ -106,7 +109,7 @@ const (
 	Require                 // the old identities are no longer valid
 )
 
-// Rotate writes the files for the next step of a rotation.
+// Rotate writes the files for the next step of a rotation. It repeats a step that was interrupted.
 func Rotate(dir string, valid time.Duration) (Step, error) {
 	old, err := Read(dir)
 	if err != nil {
@@ -115,25 +118,37 @@ func Rotate(dir string, valid time.Duration) (Step, error) {
 	nextDir := filepath.Join(dir, nextFolder)
 	next, err := Read(nextDir)
 	if errors.Is(err, fs.ErrNotExist) {
-		a, err := NewAuthority(old[Node].Cluster, valid)
-		if err != nil {
-			return 0, err
-		}
-		if err := Write(nextDir, a.Identities(), a.Clients()); err != nil {
-			return 0, err
-		}
-		return Accept, Write(dir, merged(old, old, a.Identities()), trusted(old[Gateway], a.Identity(Gateway)))
+		next, err = prepareNext(nextDir, old[Node].Cluster, valid)
 	}
 	if err != nil {
 		return 0, err
 	}
-	if !old[Node].Leaf.Leaf.Equal(next[Node].Leaf.Leaf) {
-		return Send, Write(dir, merged(next, next, old), trusted(next[Gateway], old[Gateway]))
+	if !slices.ContainsFunc(old[Node].CAs, next[Node].CAs[0].Equal) {
+		if err := writeClients(dir, trusted(old[Gateway], next[Gateway])); err != nil {
+			return 0, err
+		}
+		return Accept, writeRoles(dir, merged(old, old, next))
+	}
+	if !old[Node].Leaf.Leaf.Equal(next[Node].Leaf.Leaf) { // clients trust both authorities already
+		return Send, writeRoles(dir, merged(next, next, old))
 	}
 	if err := Write(dir, next, trusted(next[Gateway])); err != nil {
 		return 0, err
 	}
 	return Require, os.RemoveAll(nextDir)
+}
+
+// prepareNext writes the identities of a new authority to dir, in place of any that an interruption has left there.
+func prepareNext(dir, cluster string, valid time.Duration) (map[Role]*Identity, error) {
+	a, err := NewAuthority(cluster, valid)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.RemoveAll(dir); err != nil {
+		return nil, err
+	}
+	next := a.Identities()
+	return next, Write(dir, next, a.Clients())
 }
 
 // merged returns the identities of shown, which trust first and second. Members encrypt gossip with the key of first.

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/kringdb/kring/internal/durable"
 )
 
 // DevState describes a running `kring dev`.
@@ -62,11 +64,7 @@ func (s *DevState) save(dir string) error {
 	if err != nil {
 		return err
 	}
-	path := stateFile(dir, s.Pid)
-	if err := os.WriteFile(path+".new", append(text, '\n'), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return durable.WriteFile(stateFile(dir, s.Pid), append(text, '\n'), 0o600)
 }
 
 // RunningDevs returns this user's clusters whose process is alive. It removes the files of dead ones.

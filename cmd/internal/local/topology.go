@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kringdb/kring/internal/durable"
 	"github.com/kringdb/kring/internal/freeport"
 )
 
@@ -297,11 +298,7 @@ func (t *Topology) Save(dir string) error {
 	if err != nil {
 		return err
 	}
-	temporary := filepath.Join(dir, topologyFile+".new")
-	if err := os.WriteFile(temporary, append(text, '\n'), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(temporary, filepath.Join(dir, topologyFile))
+	return durable.WriteFile(filepath.Join(dir, topologyFile), append(text, '\n'), 0o600)
 }
 
 // checkData checks Data in the form that the file contains.

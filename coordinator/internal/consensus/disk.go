@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kringdb/kring/internal/datadir"
+	"github.com/kringdb/kring/internal/durable"
 )
 
 const (
@@ -185,23 +186,19 @@ func (d *Disk) SetCluster(id string) error {
 	return nil
 }
 
-// writeIdentity writes and syncs a temporary file, renames it and syncs the directory. So the file is complete or
-// missing.
 func writeIdentity(dir string, next Identity) error {
 	path := filepath.Join(dir, identityFile)
 	b, err := json.Marshal(next)
 	if err != nil {
 		return fmt.Errorf("coordinator: identity: %w", err)
 	}
-	if err := writeSynced(path+".tmp", append(b, '\n')); err != nil {
+	if err := durable.WriteFile(path, append(b, '\n'), fileMode); err != nil {
 		return fmt.Errorf("coordinator: identity: %w", err)
 	}
-	if err := os.Rename(path+".tmp", path); err != nil {
-		return fmt.Errorf("coordinator: identity: %w", err)
-	}
-	return syncDirectory(dir)
+	return nil
 }
 
+// syncDirectory fails on a file system that cannot sync directories, because the log is not safe there.
 func syncDirectory(dir string) error {
 	parent, err := os.Open(dir)
 	if err != nil {

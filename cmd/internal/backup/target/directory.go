@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/kringdb/kring/internal/durable"
 )
 
 // Partial begins the name of a file that is being written. A killed process leaves it behind.
@@ -61,54 +63,10 @@ func refusal(err error) error {
 }
 
 func (d directory) put(name string, data []byte) error {
-	if err := makeDurably(filepath.Clean(string(d))); err != nil {
+	if err := durable.MkdirAll(string(d)); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(string(d), Partial)
-	if err != nil {
-		return err
-	}
-	if _, err = f.Write(data); err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), filepath.Join(string(d), name))
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return syncDirectory(string(d))
-}
-
-// makeDurably creates a directory and its parents, so that they survive a crash.
-func makeDurably(dir string) error {
-	parent := filepath.Dir(dir)
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
-		return err
-	}
-	if err := makeDurably(parent); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	return syncDirectory(parent)
-}
-
-// syncDirectory accepts a file system that cannot sync directories, such as some SMB and FUSE mounts.
-func syncDirectory(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	if err = f.Sync(); cannotSync(err) {
-		err = nil
-	}
-	return errors.Join(err, f.Close())
-}
-
-func cannotSync(err error) bool {
-	return errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.ENOTTY)
+	return durable.WriteFileVia(filepath.Join(string(d), name), Partial, data)
 }
 
 func (d directory) Get(_ context.Context, name string, offset, length int64) (_ []byte, err error) {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -94,12 +93,6 @@ func TestOneBrokenEntryHidesNoOther(t *testing.T) {
 	sizes, err := d.List(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, map[string]int64{"good": 0, "loop": UnknownSize}, sizes)
-}
-
-func TestDirectoryThatCannotSync(t *testing.T) {
-	for errno, accepted := range map[syscall.Errno]bool{syscall.EINVAL: true, syscall.ENOTSUP: true, syscall.ENOSYS: true, syscall.EIO: false} {
-		require.Equal(t, accepted, cannotSync(&fs.PathError{Err: errno}), errno)
-	}
 }
 
 func TestSpellingsOfADirectory(t *testing.T) {

@@ -19,9 +19,9 @@ import (
 	settings "github.com/kringdb/kring/cmd/internal/config"
 	"github.com/kringdb/kring/cmd/internal/coordinators"
 	"github.com/kringdb/kring/cmd/internal/exit"
-	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/internal/datadir"
+	"github.com/kringdb/kring/internal/durable"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -115,7 +115,7 @@ func writeNewFile(path string, b []byte) (err error) {
 	if err := taken.Close(); err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
-	if err := output.ReplaceFile(path, 0o600, func(w io.Writer) error { _, err := w.Write(b); return err }); err != nil {
+	if err := durable.WriteFile(path, b, 0o600); err != nil {
 		return fmt.Errorf("backup: %w", err)
 	}
 	return nil

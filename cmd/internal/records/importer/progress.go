@@ -5,12 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"time"
 
-	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/records/redis"
+	"github.com/kringdb/kring/internal/durable"
 )
 
 // progressFile says how many records of a source are stored in which cluster. Without a path, it does nothing.
@@ -92,7 +91,7 @@ func (p *progressFile) save() error {
 	p.saved = time.Now()
 	text, err := json.Marshal(p)
 	if err == nil {
-		err = output.ReplaceFile(p.path, 0o600, func(w io.Writer) error { _, err := w.Write(text); return err })
+		err = durable.WriteFile(p.path, text, 0o600)
 	}
 	p.exists = p.exists || err == nil
 	return err
