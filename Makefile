@@ -1,32 +1,47 @@
-# Needs Go (see go.mod), a C compiler (for the race detector), make and git; everything else is fetched, pinned, into bin/tools.
-#
-#   make run      build, then start a whole cluster on this machine, with sample traffic
-#   make build    bin/kring
-#   make test     most tests, in 4 minutes    make test-all  the other tests
-#   make race    the concurrent packages under the race detector
-#   make sim      a million simulated runs of the replication protocol (SEEDS=, FIRST=)
-#   make sim-cluster  whole clusters on virtual time, with overlapping faults (SEEDS=20 FIRST=1)    make sim-large  the same with 100 nodes
-#   make sim-pairs    each pair of recoveries, beside a continuous backup and a standby
-#   make search   all seeded searches, with new seeds: DURATION=1h
-#   make lint     golangci-lint (the peers' module too), buf, the protocol still compatible, generated code up to date, the dashboard's
-#                 types; needs npm
-#   make proto    regenerate the protocol's Go code
-#   make soak     hours of faults under load: DURATION=1h SEED=7 LASTING=slow-disk GROUP_SIZE=3 SKEW=1; reports go to reports/
-#   make measure  all figures, into bench/results and the README: PARTS='compare redis' for some of them
-#   make figures  times, gaps and moves during faults, printed: RUN=Kill for one measurement
-#   make scale    1,000 simulated nodes and 16,384 partitions under real coordinators: SCALE=patient NODES=200 on a busy machine,
-#                 SCALE=coordinators for the failover of coordinators alone
-#   make bench-peers    etcd, NATS and what measures them, into bin/peers, for `kring bench compare`; Redis is looked for in PATH
-#   make bench-compare  Kring beside them, printed: ROUNDS=3    make bench-peers-test  its tests with all servers
-#   make bench    the standard set, in about 5 minutes, printed: ROUNDS=3    make bench-micro  the micro-benchmarks (BENCH=)
-#   make pictures the dashboard's pictures, and the README's animation (docs/demo.gif), into reports/
-#   make package  a tarball, a .deb and an .rpm, into bin/package    make package-test  each installed and tried
-#   make image    localhost/kring:dev, with Docker or Podman: IMAGE_ARCH=arm64 for another architecture
-#   make test-containers    the image and the compose file    make test-kubernetes  chart and manifests, on a real Kubernetes (CASES=)
-#   make manifests    deploy/kubernetes, generated from the Helm chart    make test-deploy  the chart's output and the alerts, without a cluster
-#   make test-clients    clients in Go and TypeScript, generated from /openapi.json, libraries that watch, ccache, OpenTofu and nginx;
-#                        needs these three, npm and python3-requests
-#   make clean   remove what was built (tools stay; clean-tools removes those)
+# Needs Go (see go.mod) and make. Other tools are fetched, pinned, into bin/tools. `make help` prints this text:
+
+define HELP
+Build and run
+  run               build, and start a cluster with sample traffic on this machine
+  build             bin/kring
+  package           a tarball, a .deb and an .rpm in bin/package
+  image             localhost/kring, with Docker or Podman (IMAGE=, IMAGE_ARCH=)
+  clean             remove what was built; clean-tools removes bin/tools
+
+Test
+  test              most tests, in about 4 minutes
+  test-all          the remaining tests
+  race              the concurrent packages under the race detector; needs a C compiler
+  lint              linters, generated code, and compatibility with the releases; needs npm
+  test-clients      third-party clients; needs npm, python3-requests, ccache, OpenTofu and nginx
+  test-deploy       the chart, the manifests and the alerts, without a cluster
+  test-containers   the image and the compose file; needs root
+  test-kubernetes   the chart and the manifests on a real Kubernetes; needs root (CASES=)
+  package-test      install and run each package
+
+Search for faults
+  sim               a million simulated runs of the replication protocol (SEEDS=, FIRST=)
+  sim-cluster       whole clusters on virtual time, with overlapping faults (SEEDS=, FIRST=)
+  sim-pairs         each pair of recoveries, with a continuous backup and a standby
+  sim-large         a simulated cluster of 100 nodes (NODES=)
+  search            all seeded searches, with new seeds (DURATION=)
+  soak              real processes under faults and load (DURATION=, SEED=, LASTING=, GROUP_SIZE=, SKEW=)
+
+Measure
+  measure           replace the tables in bench/results and the README (PARTS=)
+  figures           print the measurements of faults and moves (RUN=)
+  scale             1,000 simulated nodes under real coordinators (SCALE=, NODES=)
+  bench             the standard workloads, in about 5 minutes (ROUNDS=)
+  bench-micro       the micro-benchmarks (BENCH=)
+  bench-compare     compare Kring with etcd, NATS and the Redis in PATH (ROUNDS=)
+  bench-peers       build etcd, NATS and their load generator; bench-peers-test tests them
+
+Generate
+  proto             the protocol's Go code
+  manifests         deploy/kubernetes, and the chart's version and alerts
+  pictures          the dashboard's screenshots and the README's animation, in reports/
+  tidy              go.mod and go.sum of all modules
+endef
 
 GO      ?= go
 BIN     := $(CURDIR)/bin
@@ -59,7 +74,10 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: run build test test-all sim sim-cluster sim-pairs sim-large search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-large search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+
+help:
+	@:$(info $(HELP))
 
 run: build
 	$(BIN)/kring dev --demo

@@ -22,7 +22,7 @@ cluster at --addr. It needs that cluster only if no backup has followed the loss
 func newBackupRelease() *cobra.Command {
 	var f targetFlags
 	cmd := &cobra.Command{
-		Use: "release TARGET MOMENT", Short: "Let pruning and standbys continue after a loss", Long: backupReleaseHelp,
+		Use: "release TARGET MOMENT", Short: "Let pruning and standbys delete the lost keys", Long: backupReleaseHelp,
 		Example: "  kring backup release s3://backups/kring 2026-03-01T04:00:00.125Z", Args: cli.Arguments(1, 2, "a TARGET and a MOMENT"),
 	}
 	f.register(cmd)
