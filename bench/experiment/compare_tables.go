@@ -27,7 +27,7 @@ func (r *Compare) heading() string {
 
 func (r *Compare) tables() []table.Table {
 	systems := table.Table{Header: []string{"system", "what", "copies", "with the write, and synced, when it is acknowledged", "sync", "reads", "client"}}
-	figures := table.Table{Header: []string{"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "disk bytes a user byte, all rounds"}}
+	figures := table.Table{Header: []string{"system", "step", "operations/s", "p50 ms", "p99 ms", "servers' CPU s a million", "write amplification, all rounds"}}
 	var loads []string
 	loadKnown := false
 	for _, m := range r.Systems {

@@ -27,7 +27,7 @@ func (r *Cost) tables() (all []table.Table) {
 	for _, axis := range costAxes() {
 		t := table.Table{Title: "Cost against " + axis.against, Header: []string{
 			"nodes", "value, bytes", "keys", "", "loop", "operations/s", "p99 ms", "nodes' CPU µs an operation", "all servers' CPU µs", "generator's CPU µs",
-			"nodes' memory, MiB", "disk bytes a user byte", "failed or not served",
+			"nodes' memory, MiB", "write amplification", "failed or not served",
 		}}
 		for _, p := range r.along(axis.name) {
 			for i := range p.Steps {

@@ -68,14 +68,14 @@ var volumeRows = []struct {
 	least, most float64
 }{
 	{"load: values/s", 0, func(f *VolumeFigures) float64 { return f.Load.PerSecond }, true, 0.67, 0},
-	{"load: disk bytes a byte", 2, func(f *VolumeFigures) float64 { return f.Load.Disk }, false, 0, 2.5},
+	{"load: write amplification", 2, func(f *VolumeFigures) float64 { return f.Load.Disk }, false, 0, 2.5},
 	{"load: CPU s a GB", 1, func(f *VolumeFigures) float64 { return f.Load.CPU }, true, 0, 0},
 	{"load: peak memory, MiB", 0, func(f *VolumeFigures) float64 { return float64(f.Load.Memory >> 20) }, true, 0, 1.5},
 	{"GET: operations/s", 0, func(f *VolumeFigures) float64 { return f.Get.Throughput }, true, 0, 0},
 	{"GET: p99, ms", 2, func(f *VolumeFigures) float64 { return f.Get.P99 / 1e3 }, true, 0, 0},
 	{"restart after a kill, s", 1, func(f *VolumeFigures) float64 { return f.RestartSeconds }, true, 0, 1.5},
 	{"overwrite: values/s", 0, func(f *VolumeFigures) float64 { return f.Overwrite.PerSecond }, true, 0, 0},
-	{"overwrite: disk bytes a byte", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Disk }, false, 0, 2.5},
+	{"overwrite: write amplification", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Disk }, false, 0, 2.5},
 	{"overwritten: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Overwrite.Space.Data }, false, 0, 1.5},
 	{"overwritten: seconds until then", 0, func(f *VolumeFigures) float64 { return f.Overwrite.Space.Seconds }, false, 0, 600},
 	{"90% deleted: data a live byte", 2, func(f *VolumeFigures) float64 { return f.Deleted.Data }, false, 0, 1.5},

@@ -37,7 +37,7 @@ type ailingEtcd struct {
 // It needs etcd and strace in PATH.
 func figureEtcdAilments(t *testing.T) {
 	require.NoError(t, netns.Possible())
-	out := sheet.New("ailments-etcd", "illness", "a follower is ill: write", "read", "failed", "the leader is ill: write", "read", "failed")
+	out := sheet.New("ailments-etcd", "fault", "slow follower: write", "read", "failed", "slow leader: write", "read", "failed")
 	version, _, _ := strings.Cut(program(t, "etcd", "--version"), "\n")
 	out.Note(t, strings.Replace(version, " Version:", "", 1)+".")
 	for _, one := range chosen(hostAilments) {

@@ -202,7 +202,7 @@ func met(t *testing.T, yes bool) string {
 
 // figureAilments makes n3 ill, and in the end kills n1 too.
 func figureAilments(t *testing.T, name string, nodes int) {
-	out := sheet.New(name, "illness", "write", "read", "failed", "sidelined", "goal met", "after a kill")
+	out := sheet.New(name, "fault", "write", "read", "failed", "sidelined", "goal met", "after a kill")
 	var calm *seen
 	for _, one := range chosen(hostAilments) {
 		t.Run(string(one.kind), func(t *testing.T) {
@@ -242,7 +242,7 @@ func (a ailing) firstSideline(t *testing.T, began time.Time) (text string, named
 
 // figureOtherAilments makes the leading coordinator ill.
 func figureOtherAilments(t *testing.T) {
-	out := sheet.New("ailments-others", "illness", "write", "read", "failed", "reaction", "goal met", "after a kill")
+	out := sheet.New("ailments-others", "fault", "write", "read", "failed", "reaction", "goal met", "after a kill")
 	var calm *seen
 	for _, one := range chosen([]ailment{
 		{noAilment, "none"},

@@ -23,14 +23,14 @@ func publishStrain(dir, pages string) error {
 		return err
 	}
 	const slow = "each sync takes 100 ms"
-	t := table.Table{Header: []string{"strain", "figure", "Kring", "etcd"}, Rows: [][]string{
+	t := table.Table{Header: []string{"fault", "measurement", "Kring", "etcd"}, Rows: [][]string{
 		{
-			"a host is killed", "slowest answer, failed requests", keep(kring.Cell("none", "after a kill")),
+			"a host is killed", "slowest response, failed requests", keep(kring.Cell("none", "after a kill")),
 			fmt.Sprintf("leader: %s; follower: %s", keep(etcd.Cell("the leader", "after a kill")), keep(etcd.Cell("a follower", "after a kill"))),
 		},
 		{
 			"a host needs 100 ms for each sync", "writes 10 s later, p50 / p99 in ms", keep(kring.Cell(slow, "write")),
-			fmt.Sprintf("leader: %s; follower: %s", keep(etcd.Cell(slow, "the leader is ill: write")), keep(etcd.Cell(slow, "a follower is ill: write"))),
+			fmt.Sprintf("leader: %s; follower: %s", keep(etcd.Cell(slow, "slow leader: write")), keep(etcd.Cell(slow, "slow follower: write"))),
 		},
 	}}
 	if failures != nil {
