@@ -170,3 +170,19 @@ func TestRemainingTimeCountsEachFixedCostOnce(t *testing.T) {
 		near(t, want, l.MillisLeft())
 	}
 }
+
+func TestRemainingTimeCoversTheBytesOfEachMove(t *testing.T) {
+	for want, a := range map[time.Duration]*kringv1.MoveAccount{
+		64 * time.Second: {LogBytes: 64 << 20},
+		32 * time.Second: {CopyBytes: 64 << 20, HurryBytesPerSecond: 1 << 20},
+	} {
+		m := newMover(1)
+		m.change(0, []ring.Replica{copyOn("n3")}, m.table.Partitions[0].InSync)
+		m.now, a.To, a.Begun = m.now.Add(time.Minute), "n3", true
+		m.pace.setAccounts(accounts{0: {{sender: "n2", MoveAccount: a}}})
+		l := m.remaining()
+		l.Control.Rebalance = state.WithDefaults(&kringv1.Rebalance{NodeBytesPerSecond: 1 << 20})
+		l.Moves[0].UnderWay, l.Under[0] = true, Share{Bytes: 1000, PerSecond: 1 << 30}
+		near(t, want, l.MillisLeft())
+	}
+}

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -106,9 +107,10 @@ func (l *Remaining) leftOf(m *Move) uint64 {
 }
 
 // sendingMillis returns how long the busiest primary needs at its rate limit for the moves of the node, or for all moves
-// if node is empty. The limit does not hold for a move that hurries, nor for the entries that a joiner gets because of new writes.
+// if node is empty. A move that hurries has a higher rate, and none holds for the entries that a joiner gets because of new writes.
 func (l *Remaining) sendingMillis(node ring.NodeID) uint64 {
 	var bytes busiest
+	hurried, limit := uint64(0), l.Control.Rebalance.GetNodeBytesPerSecond()
 	owes := map[ring.NodeID]uint64{} // a sender pays for a chunk after it has sent it, and the end of each snapshot waits for that
 	for i := range l.Moves {
 		m := &l.Moves[i]
@@ -119,11 +121,21 @@ func (l *Remaining) sendingMillis(node ring.NodeID) uint64 {
 		case !a.GetBegun() || !l.hasPaid(m):
 			bytes.add(sender, l.leftOf(m)+l.CopyCost)
 		case a.GetHurryBytesPerSecond() == 0:
-			bytes.add(sender, a.GetCopyBytes()+l.CopyCost-owes[sender])
+			bytes.add(sender, paced(a)+l.CopyCost-owes[sender])
 			owes[sender] = l.CopyCost
+		default:
+			hurried = max(hurried, EtaMillis(paced(a), limit+min(a.GetHurryBytesPerSecond(), math.MaxInt64)))
 		}
 	}
-	return EtaMillis(bytes.most, l.Control.Rebalance.GetNodeBytesPerSecond())
+	return max(EtaMillis(bytes.most, limit), hurried)
+}
+
+// paced returns the bytes of a move that wait for its rate. A joiner may get its whole copy from the log.
+func paced(a *kringv1.MoveAccount) uint64 {
+	if a.GetWrittenBytesPerSecond() >= leastWrites { // account.millis has the time of the entries
+		return a.GetCopyBytes()
+	}
+	return lacks(a)
 }
 
 // only returns the open operation if there is exactly one and it is running. All moves then count for it, so that it has
