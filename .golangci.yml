@@ -108,10 +108,11 @@ linters:
             - github.com/kringdb/kring/node/entry$
             - github.com/kringdb/kring/node/txn$
             - github.com/kringdb/kring/node/internal/replayed$
+            - github.com/kringdb/kring/internal/flow/trickle$
             - github.com/kringdb/kring/internal/spare$
             - github.com/kringdb/kring/internal/wording$
           deny:
-            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/entry, node/txn, node/internal/replayed and internal/spare"}
+            - {pkg: github.com/kringdb/kring, desc: "the protocol knows only ring, node/entry, node/txn, node/internal/replayed, internal/flow/trickle and internal/spare"}
             - {pkg: google.golang.org, desc: the protocol is pure}
             - {pkg: github.com/cockroachdb, desc: the protocol is pure}
             - {pkg: log/slog, desc: the protocol does not log}

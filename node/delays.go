@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/internal/stall"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/replica"
@@ -24,8 +25,9 @@ const (
 
 // delayReports makes the reports from which the coordinators find slow nodes. Only the heartbeats use the fields after probed.
 type delayReports struct {
-	stalls stall.Meter
-	probed atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
+	stalls  stall.Meter
+	network flow.Meter   // of all messages of this node
+	probed  atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
 
 	at     time.Time     // of the last report
 	cpu    time.Duration // that the process had used by then
@@ -91,6 +93,8 @@ func (d *delayReports) report(req *kringv1.HeartbeatRequest, e *engine, jobs *pa
 		SyncMicros: micros(sync), StallMicros: micros(d.stalls.Mean(passed, now)), Chores: d.chores,
 		CpuPercent: percent(cpu - d.cpu), MovesCpuPercent: percent(min(jobs.TakeMovesCPU(), cpu-d.cpu)), Millicores: uint32(1000 * stats.cores),
 	}
+	bytes := max(d.network.Sent.Swap(0), d.network.Received.Swap(0))
+	req.Delays.NetworkKilobytes = uint32(float64(bytes)/1000/passed.Seconds()) + 1
 	// In a large cluster, the followers of this node's partitions matter most.
 	slices.SortStableFunc(peers, func(a, b replica.Delay) int { return cmp.Compare(min(b.Ack, 1), min(a.Ack, 1)) })
 	for _, p := range peers[:min(len(peers), maxDelaysPeers)] {

@@ -329,6 +329,9 @@ const leastTick = 2 * time.Millisecond
 func (e *engine) tick(every time.Duration) time.Duration {
 	e.mu.Lock()
 	at := e.now()
+	for _, l := range e.links.all {
+		l.tellTransit(at)
+	}
 	e.core.Step(at, &replica.Tick{})
 	if opens := e.core.OpensAt(); opens > 0 {
 		every = max(min(every, time.Duration(opens-at)), leastTick)
@@ -351,15 +354,18 @@ func (e *engine) retain() {
 	}
 }
 
-// receive passes a peer's frame to the protocol.
-func (e *engine) receive(ev *replica.Received) {
+// receive passes a peer's frame to the protocol. piece says that a part of a larger frame has come with it.
+func (e *engine) receive(ev *replica.Received, piece bool) {
 	e.mu.Lock()
 	at := e.now()
 	if needsLink(ev.Frame) {
 		e.links.use(ev.From)
 	}
 	if l := e.links.all[ev.From]; l != nil {
-		l.heard = at
+		l.heard, l.unanswered = at, l.unanswered && ev.Frame.BeaconAck == nil
+		if piece {
+			l.pieceAt = at
+		}
 	}
 	e.core.Step(at, ev)
 	answers := e.drain()

@@ -2,10 +2,8 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/node/internal/budget"
+	"github.com/kringdb/kring/node/internal/transit"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -40,6 +39,10 @@ type link struct {
 	refused bool               // the peer's address refuses connections: its process has ended
 	reset   context.CancelFunc // ends the connection; nil without one
 	since   replica.Time       // when the connection was made
+
+	window     *transit.Sender // of the connection; nil without one, or if the peer sends no receipts
+	unanswered bool            // the last beacon
+	pieceAt    replica.Time    // when the last piece of a large frame came from the peer
 }
 
 const (
@@ -104,10 +107,10 @@ func isRefused(err error) bool {
 }
 
 // up records that frames can be sent, and down that they cannot. Both tell the protocol.
-func (l *link) up(boot uint64, reset context.CancelFunc) {
+func (l *link) up(boot uint64, reset context.CancelFunc, window *transit.Sender) {
 	l.node.engine.do(func(now replica.Time, core *replica.Core) {
 		if !l.ended {
-			l.refused, l.reset, l.since = false, reset, now
+			l.refused, l.reset, l.since, l.window = false, reset, now, window
 			core.Step(now, &replica.PeerUp{Peer: l.peer, Boot: boot})
 		}
 	})
@@ -116,7 +119,7 @@ func (l *link) up(boot uint64, reset context.CancelFunc) {
 func (l *link) down() {
 	l.node.engine.do(func(now replica.Time, core *replica.Core) {
 		if !l.ended {
-			l.reset = nil
+			l.reset, l.window = nil, nil
 			core.Step(now, &replica.PeerDown{Peer: l.peer})
 		}
 	})
@@ -157,96 +160,45 @@ func (l *link) connect(ctx context.Context) error {
 		return kverr.FromGRPC(err)
 	}
 	hang := time.AfterFunc(helloTimeout, cancel)
-	boot, err := l.introduce(stream)
+	began := time.Now()
+	hello, err := l.introduce(stream)
 	hang.Stop()
 	if err != nil {
 		return err
 	}
-	l.up(boot, cancel)
+	sender := &frameSender{link: l, stream: stream, pace: budget.Link{Budget: l.node.budget}}
+	if hello.GetReceipts() {
+		sender.window = transit.NewSender(l.node.engine.now(), time.Since(began))
+	}
+	l.up(hello.GetBootCount(), cancel, sender.window)
 	defer l.down()
 
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	defer cancel()
 	broken := make(chan error, 1)
-	watcher.Go(func() { // the peer sends nothing more: Recv returns when the stream breaks
-		_, err := stream.Recv()
-		broken <- kverr.FromGRPC(err)
-	})
-	return l.send(ctx, stream, broken)
+	watcher.Go(func() { broken <- sender.receiveReceipts() })
+	return sender.run(ctx, broken)
 }
 
 // introduce exchanges Hellos. It returns an error if another node than the peer answers at the address.
-func (l *link) introduce(stream grpc.BidiStreamingClient[kringv1.PeerFrame, kringv1.PeerFrame]) (boot uint64, err error) {
+func (l *link) introduce(stream grpc.BidiStreamingClient[kringv1.PeerFrame, kringv1.PeerFrame]) (*kringv1.Hello, error) {
 	if err := stream.Send(&kringv1.PeerFrame{Hello: l.node.hello()}); err != nil {
 		_, err = stream.Recv() // the error of Send does not contain the reason
-		return 0, kverr.FromGRPC(err)
+		return nil, kverr.FromGRPC(err)
 	}
 	frame, err := stream.Recv()
 	if err != nil {
-		return 0, kverr.FromGRPC(err)
+		return nil, kverr.FromGRPC(err)
 	}
 	hello := frame.GetHello()
 	if got := ringpb.ToReplica(hello.GetReplica()); got != l.peer {
-		return 0, kverr.Newf(kverr.WrongStore, "at %s answers %v, not %v", l.address, got, l.peer)
+		return nil, kverr.Newf(kverr.WrongStore, "at %s answers %v, not %v", l.address, got, l.peer)
 	}
 	if hello.GetClusterId() != l.node.clusterID() {
-		return 0, kverr.Newf(kverr.WrongCluster, "at %s answers a node of cluster %s", l.address, hello.GetClusterId())
+		return nil, kverr.Newf(kverr.WrongCluster, "at %s answers a node of cluster %s", l.address, hello.GetClusterId())
 	}
-	return hello.GetBootCount(), nil
-}
-
-// send sends a frame whenever something is due. Each frame contains everything that has collected while the previous
-// one was sent.
-func (l *link) send(ctx context.Context, stream grpc.BidiStreamingClient[kringv1.PeerFrame, kringv1.PeerFrame], broken chan error) error {
-	var frame replica.Frame
-	var encoder frameEncoder
-	pace := &budget.Link{Budget: l.node.budget}
-	held := time.NewTimer(time.Hour)
-	defer held.Stop()
-	for {
-		held.Stop()
-		if pace.Hold > 0 {
-			held.Reset(pace.Hold)
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case err := <-broken:
-			if err == nil {
-				err = errors.New("the peer sent an unexpected message")
-			}
-			return err
-		case <-l.due:
-		case <-held.C:
-		case <-pace.Changed:
-		}
-		runtime.Gosched() // more entries and acks join the frame
-		for more := true; more; {
-			var err error
-			frame = replica.Frame{Appends: frame.Appends[:0], Acks: frame.Acks[:0], Messages: frame.Messages[:0], Pace: pace}
-			frame.PreferSnapshots = l.node.budget.HasClients()
-			pace.Reset()
-			if more, err = l.collect(&frame); err != nil {
-				l.node.engine.fail(fmt.Errorf("node: the log cannot be read, so this node stops: %w", err))
-				return err
-			}
-			if frame.Empty() {
-				break
-			}
-			encoded := encoder.encode(&frame, l.node.boot())
-			encoded.DiskPressure = uint32(l.node.toldPressure())
-			encoded.ClosedFence = l.node.fence.Tell()
-			if err := stream.Send(encoded); err != nil {
-				return kverr.FromGRPC(err)
-			}
-			l.node.metrics.peerFrames.Inc()
-			l.count(&frame)
-			clear(frame.Appends)
-			clear(frame.Messages)
-		}
-		encoder.forget()
-	}
+	return hello, nil
 }
 
 // count adds the entries that were sent to the peer as a joiner to the move metrics.
@@ -268,18 +220,37 @@ func (l *link) count(frame *replica.Frame) {
 	}
 }
 
-// collect fills f with what the protocol has for the peer, and reports whether more is left.
-func (l *link) collect(f *replica.Frame) (more bool, err error) {
+// collect fills f with what the protocol has for the peer, and reports whether more is left. overdue means that f has
+// a beacon, and that the one before it has no answer yet.
+func (l *link) collect(f *replica.Frame) (more, overdue bool, err error) {
 	e := l.node.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if l.ended {
-		return false, nil
+		return false, false, nil
 	}
 	defer e.startLoads()
 	more, err = e.core.Collect(e.now(), l.peer, f)
 	if needsLink(f) {
 		l.used = f.SentAt
 	}
-	return more, err
+	if f.Beacon != nil {
+		overdue, l.unanswered = l.unanswered, true
+	}
+	return more, overdue, err
+}
+
+// tellTransit tells the protocol what is on its way. engine.mu must be held.
+func (l *link) tellTransit(now replica.Time) {
+	if l.window == nil {
+		return
+	}
+	oldest, confirmed := l.window.Progress()
+	receiving := l.pieceAt != 0 && now-l.pieceAt < replica.Time(time.Second)
+	if oldest != 0 || receiving {
+		l.used = now
+	}
+	l.node.engine.core.Step(now, &replica.Transit{
+		Peer: l.peer, Oldest: oldest, Moved: min(confirmed, l.heard), Receiving: receiving,
+	})
 }

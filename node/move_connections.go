@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/internal/flow"
 )
 
 // spareFor is how long a connection waits for the next snapshot.
@@ -14,20 +16,25 @@ const spareFor = 2 * time.Second
 // moveConnections lets the next snapshot from a node use the connection of the last one. For a small copy, a new connection
 // costs more than the data. A connection carries one snapshot at a time, so that it delays no other snapshot, entry or beacon.
 type moveConnections struct {
-	dial func(address string) (*grpc.ClientConn, error)
+	options func(...grpc.DialOption) []grpc.DialOption
 
 	mu    sync.Mutex
 	spare []spareConnection // oldest first; to each node at most as many as snapshots are received at once
 }
 
+type moveConnection struct {
+	*grpc.ClientConn
+	meter flow.Meter
+}
+
 type spareConnection struct {
-	conn    *grpc.ClientConn
+	conn    *moveConnection
 	address string
 	since   time.Time
 }
 
 // take returns a connection. The caller must close it or pass it to keep.
-func (c *moveConnections) take(address string) (*grpc.ClientConn, error) {
+func (c *moveConnections) take(address string) (conn *moveConnection, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, s := range slices.Backward(c.spare) {
@@ -36,11 +43,14 @@ func (c *moveConnections) take(address string) (*grpc.ClientConn, error) {
 			return s.conn, nil
 		}
 	}
-	return c.dial(address)
+	conn = new(moveConnection)
+	counted := grpc.WithContextDialer(conn.meter.Count(flow.TCP()))
+	conn.ClientConn, err = grpc.NewClient(address, append(c.options(counted), moveWindows()...)...)
+	return conn, err
 }
 
 // keep takes back a connection that has delivered a whole snapshot.
-func (c *moveConnections) keep(address string, conn *grpc.ClientConn, now time.Time) {
+func (c *moveConnections) keep(address string, conn *moveConnection, now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.spare = append(c.spare, spareConnection{conn, address, now})

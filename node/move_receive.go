@@ -68,10 +68,8 @@ const storingPerPlace = 8
 func newReceiver(n *Node) *receiver {
 	return &receiver{
 		node: n, due: make(chan struct{}, 1),
-		connections: moveConnections{dial: func(address string) (*grpc.ClientConn, error) {
-			return grpc.NewClient(address, append(n.dialOptions(), moveWindows()...)...)
-		}},
-		running: make(map[ring.PartitionID]*incoming), failures: make(map[ring.PartitionID]failures),
+		connections: moveConnections{options: n.dialOptions},
+		running:     make(map[ring.PartitionID]*incoming), failures: make(map[ring.PartitionID]failures),
 	}
 }
 
@@ -270,7 +268,7 @@ func (in *incoming) run(ctx context.Context) (err error) {
 			conn.Close()
 		}
 	}()
-	stall := time.AfterFunc(moveStall, cancel)
+	stall := conn.meter.Watch(moveStall, cancel)
 	defer stall.Stop()
 	stream, err := kringv1.NewPeerServiceClient(conn).Snapshot(ctx, &kringv1.SnapshotRequest{
 		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.boot(),
@@ -286,7 +284,7 @@ func (in *incoming) run(ctx context.Context) (err error) {
 		if err != nil {
 			return kverr.FromGRPC(err)
 		}
-		stall.Reset(moveStall)
+		stall.Reset()
 		began := time.Now()
 		if in.header != nil { // the wait for the header is mostly the sender's work
 			n.budget.NoteReceiving(began.Sub(asked))

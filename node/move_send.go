@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/flow/trickle"
 	"github.com/kringdb/kring/internal/movecost"
 	"github.com/kringdb/kring/node/internal/account"
 	"github.com/kringdb/kring/node/store"
@@ -76,7 +77,7 @@ type outgoing struct {
 // replica no longer joins the partition. gRPC ends the stream when its handler returns. That also ends a Send that is blocked
 // because the joiner does not read.
 func (o *outgoing) watch(done <-chan error) error {
-	o.progress()
+	o.progress(0)
 	ticker := time.NewTicker(time.Second)
 	defer ticker.Stop()
 	for {
@@ -106,9 +107,11 @@ func (o *outgoing) watch(done <-chan error) error {
 	}
 }
 
-func (o *outgoing) progress() {
+// progress notes that the stream has accepted a chunk. The part above the window still has to cross, and only the joiner
+// can observe that.
+func (o *outgoing) progress(bytes int) {
 	o.mu.Lock()
-	o.moved = time.Now()
+	o.moved = time.Now().Add(trickle.Longest(max(bytes-moveWindow, 0)))
 	o.mu.Unlock()
 }
 
@@ -207,7 +210,7 @@ func (o *outgoing) put(chunk *kringv1.SnapshotChunk, size int) error {
 	}
 	o.node.sentToJoiner(o.id, viaSnapshot, size)
 	o.account.Load().Sent(size)
-	o.progress()
+	o.progress(size)
 	return nil
 }
 

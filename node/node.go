@@ -24,6 +24,7 @@ import (
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
+	"github.com/kringdb/kring/node/internal/transit"
 	"github.com/kringdb/kring/node/internal/usage"
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
@@ -204,9 +205,11 @@ func (n *Node) level() uint32 {
 	return 0
 }
 
-func (n *Node) dialOptions() []grpc.DialOption {
+// dialOptions returns the options of a connection to another member. Those of the Config override extra.
+func (n *Node) dialOptions(extra ...grpc.DialOption) []grpc.DialOption {
 	options := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	return append(options, n.cfg.DialOptions...)
+	options = append(options, grpc.WithDefaultCallOptions(grpc.ForceCodecV2(transit.Codec(&n.delays.network))))
+	return append(append(options, extra...), n.cfg.DialOptions...)
 }
 
 // tickEvery is the interval between ticks. The protocol needs at least two in each beacon interval. Every tick wakes an
@@ -223,6 +226,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	// Stop waits for the handlers, because they use parts that are closed after the server.
 	options := append(codec.ServerOptions(), grpc.WaitForHandlers(true))
+	options = append(options, grpc.ForceServerCodecV2(transit.Codec(&n.delays.network)))
 	options = append(options, guard.ServerOptions(n.checkToken, n.audit)...)
 	options = append(options, grpc.ChainUnaryInterceptor(n.directWaits.measureCalls))
 	server := grpc.NewServer(append(options, n.cfg.ServerOptions...)...)

@@ -42,7 +42,7 @@ func fill(resp *kringv1.Response, a *replica.Answer) {
 			resp.Configuration = ringpb.FromPartition(a.Configuration)
 		}
 	case replica.Busy:
-		resp.Code, resp.RetryAfterMillis = kverr.Busy, millis(busyRetryAfter)
+		resp.Code, resp.RetryAfterMillis = kverr.Busy, millis(max(a.RetryAfter, busyRetryAfter))
 	case replica.Unavailable:
 		resp.Code, resp.RetryAfterMillis = kverr.Unavailable, millis(a.RetryAfter)
 	case replica.PreconditionFailed:

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/transit"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/guard"
@@ -94,7 +95,7 @@ func (n *Node) Exchange(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kring
 		return err
 	}
 	received := make(chan error, 1)
-	n.receiving.Go(func() { received <- n.receive(stream, from, boot) })
+	n.receiving.Go(func() { received <- n.receive(stream, from, boot, first.GetHello().GetReceipts()) })
 	select {
 	case err := <-received:
 		return err
@@ -104,7 +105,8 @@ func (n *Node) Exchange(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kring
 }
 
 // receive passes a peer's frames to the protocol until the stream ends.
-func (n *Node) receive(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kringv1.PeerFrame], from ring.Replica, boot uint64) error {
+func (n *Node) receive(stream grpc.ServerStream, from ring.Replica, boot uint64, receipts bool) error {
+	var receiver transit.Receiver
 	var in kringv1.PeerFrame
 	defer n.fullPeers.set(from, pressureNone)
 	for {
@@ -119,23 +121,43 @@ func (n *Node) receive(stream grpc.BidiStreamingServer[kringv1.PeerFrame, kringv
 		} else if err != nil {
 			return err
 		}
-		frame, err := decodeFrame(&in, n.partitionCount())
+		n.fullPeers.set(from, pressure(in.DiskPressure))
+		n.fence.Hear(in.ClosedFence)
+		joined, err := receiver.Join(&in)
+		if err == nil {
+			err = takeFrame(n, from, boot, &in)
+		}
+		if err == nil && joined != nil {
+			err = takeFrame(n, from, boot, joined)
+		}
 		if err != nil {
 			n.log.Error("frame from peer refused", "peer", from.Node, "error", err)
 			return kverr.ToGRPC(kverr.New(kverr.Corrupt, err.Error()))
 		}
-		n.fullPeers.set(from, pressure(in.DiskPressure))
-		n.fence.Hear(in.ClosedFence)
-		n.spareDisk(frame)
-		n.moveProgress.logged(frame, func(id ring.PartitionID, bytes int) { n.receivedAsJoiner(id, viaLog, bytes) })
-		n.engine.receive(&replica.Received{From: from, Boot: boot, Frame: frame})
+		if receipt := receiver.Receipt(n.engine.now(), &in); receipt != nil && receipts {
+			if err := stream.SendMsg(receipt); err != nil {
+				return err
+			}
+		}
 	}
+}
+
+// takeFrame checks a peer's frame, and passes it to the protocol.
+func takeFrame(n *Node, from ring.Replica, boot uint64, in *kringv1.PeerFrame) error {
+	frame, err := decodeFrame(in, n.partitionCount())
+	if err != nil {
+		return err
+	}
+	n.spareDisk(frame)
+	n.moveProgress.logged(frame, func(id ring.PartitionID, bytes int) { n.receivedAsJoiner(id, viaLog, bytes) })
+	n.engine.receive(&replica.Received{From: from, Boot: boot, Frame: frame}, len(in.Piece) > 0)
+	return nil
 }
 
 func (n *Node) hello() *kringv1.Hello {
 	return &kringv1.Hello{
 		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.boot(),
-		LeaseNanos: int64(n.cfg.Lease), Drift: n.cfg.Drift,
+		LeaseNanos: int64(n.cfg.Lease), Drift: n.cfg.Drift, Receipts: true,
 	}
 }
 

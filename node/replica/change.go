@@ -225,7 +225,7 @@ func (c *Core) counted(m *member) bool { return c.now < m.countedUntil && c.usab
 // silent reports whether q has answered nothing for Config.SilentAfter while this node was awake. Every connected peer
 // gets beacons, so several answers are due from it in that time.
 func (c *Core) silent(q *peer) bool {
-	return c.now-max(q.answered, c.awake) > Time(c.cfg.SilentAfter)
+	return c.now-max(q.lastSign(), c.awake) > Time(c.cfg.SilentAfter)
 }
 
 // blockedBy returns why nothing can be committed until an operator or another node acts. The reason is a member that

@@ -8,7 +8,7 @@ import (
 )
 
 // Collect fills f with what is due to a peer, with about Config.MaxFrameBytes of entries and messages at most. It reports whether
-// more is left, apart from what f.Pace holds back. Call it when a frame can go out at once, because f.SentAt becomes
+// more is left, apart from what f.Pace and f.Room hold back. Call it when a frame can go out at once, because f.SentAt becomes
 // the current time. If nothing is due, f stays empty. Collect may add to Output.Loads.
 func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err error) {
 	if now > c.now {
@@ -26,8 +26,9 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	due := q.due
 	q.due = q.spare[:0]
 	room, held := c.cfg.MaxFrameBytes, 0
+	link := rooms{Room: f.Room}
 	if q.messagesFirst {
-		room = q.collectMessages(f, room)
+		room = q.collectMessages(f, room, &link)
 	}
 	for i, p := range due {
 		if room <= 0 {
@@ -43,18 +44,17 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 			continue // until the promise is durable (rule 6), or until the jump; syncedTo or jumpIfReady marks it as due again
 		}
 		allowance, paced := c.allowance(p, m, f.Pace)
-		windowed := c.isBacklog(p, m, f)
-		if windowed && q.backlog.shut(c.now) {
-			allowance, paced = 0, false
-		}
-		if allowance == 0 && m.knows || !m.skipsLog(p, f) && !q.hasEntries(&c.loader, p, m, allowance) {
+		kind, fitting := link.fit(p, m, m.inSync || c.counted(m))
+		allowance = min(allowance, fitting)
+		waits := allowance == 0 && m.knows || link.isUnfinished(p.id)
+		if waits || !m.skipsLog(p, f) && !q.hasEntries(&c.loader, p, m, allowance) {
 			m.due = true
 			q.due = append(q.due, p)
 			held++
 			continue
 		}
 		before := m.next
-		used, err := c.collectAppend(p, m, f, room, allowance)
+		used, err := c.collectAppend(p, m, f, min(room, link.left(kind)), allowance)
 		if err != nil {
 			m.due = true
 			q.due = append(q.due, due[i:]...)
@@ -63,9 +63,7 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 			return false, err
 		}
 		room -= used
-		if windowed {
-			q.backlog.send(c.now, used)
-		}
+		link.use(kind, used)
 		if paced {
 			f.Pace.Sent(p.id, used)
 		}
@@ -77,10 +75,11 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	}
 	clear(due)
 	q.spare = due[:0]
-	q.log.afterFrame(&c.loader, room > 0, c.loadBytes(f), func() { c.wakePeer(q) })
-	q.collectMessages(f, room)
+	roomLeft := min(room, link.left(trafficJoiner), link.left(trafficLarge)) > 0
+	q.log.afterFrame(&c.loader, roomLeft, link.loadBytes(&c.cfg), func() { c.wakePeer(q) })
+	room = q.collectMessages(f, room, &link)
 	q.messagesFirst = q.messages.len() > 0 && len(f.Messages) == 0
-	return len(q.due) > held || q.messages.len() > 0, nil
+	return len(q.due) > held || q.messages.len() > 0 && room <= 0, nil
 }
 
 const everything = math.MaxUint64
@@ -182,7 +181,7 @@ func (c *Core) collectAppend(p *partition, m *member, f *Frame, room int, allowa
 	m.next += uint64(len(a.Entries))
 	m.ahead += used
 	m.inFlight = m.probing || m.needsSnapshot
-	if m.match+1 == m.next-uint64(len(a.Entries)) {
+	if m.probing || m.match+1 == m.next-uint64(len(a.Entries)) {
 		m.progress = c.now // no older entry is unacked, so the wait for an ack starts here
 	}
 	f.Appends = append(f.Appends, a)

@@ -78,7 +78,6 @@ func (c *Core) syncedTo(position uint64) {
 
 // receiveAck processes the ack of a member: its progress, the lease that it grants, and the commits that follow.
 func (c *Core) receiveAck(q *peer, a *Ack) {
-	c.arrived(q, a.SentAt)
 	p := c.partitions[a.Partition]
 	if p == nil || !p.isPrimary() {
 		return
@@ -113,7 +112,7 @@ func (c *Core) receiveAck(q *peer, a *Ack) {
 	}
 	c.noteSetBack(p, m, a)
 	if a.Match > m.match {
-		m.match, m.progress = a.Match, c.now
+		m.match, m.progress, m.repeated = a.Match, c.now, false
 		q.lagsSince, q.stuck = 0, false
 		q.delays.acked(c.now, p, a.Match)
 	}

@@ -184,6 +184,8 @@ func (c *Core) Step(now Time, ev Event) {
 		c.peerUp(ev)
 	case *PeerDown:
 		c.peerDown(ev)
+	case *Transit:
+		c.peer(ev.Peer).transit = *ev
 	case *Expire:
 		c.expireKeys(ev)
 	case *Release:

@@ -22,6 +22,7 @@ type rig struct {
 	appendsLost ring.NodeID
 	pace        Pace        // for the frames of all nodes
 	snapshots   bool        // the same, for Frame.PreferSnapshots
+	room        *Room       // the same
 	transcript  *transcript // nil: none is written
 }
 
@@ -139,7 +140,7 @@ func (r *rig) drain(i int) (moved bool) {
 
 func (r *rig) send(n *rigNode, to ring.Replica) {
 	for more := true; more; {
-		f := Frame{Pace: r.pace, PreferSnapshots: r.snapshots}
+		f := Frame{Pace: r.pace, PreferSnapshots: r.snapshots, Room: r.room}
 		var err error
 		more, err = n.core.Collect(r.now, to, &f)
 		require.NoError(r.t, err)

@@ -30,7 +30,7 @@ func relayed(c *Core) (count int) {
 	for _, q := range c.order {
 		if q.replica != stranger {
 			var f Frame
-			q.collectMessages(&f, maxMessageBytes)
+			q.collectMessages(&f, maxMessageBytes, new(rooms))
 			count += len(f.Messages)
 		}
 	}

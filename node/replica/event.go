@@ -390,8 +390,8 @@ type Frame struct {
 	Pace Pace // set by the caller of Collect; nil: nothing is held back
 	// If the caller of Collect sets PreferSnapshots, joiners without entries fetch snapshots. A joiner fetches only as fast as
 	// its link allows. Entries are pushed by all primaries at once, and delay the clients' writes on that link.
-	// For the same reason, a window then limits the entries for other joiners (backlog.go).
 	PreferSnapshots bool
+	Room            *Room // set by the caller of Collect; nil: the link takes everything
 }
 
 // Pace limits how fast joiners catch up. No request waits for them, but they share disks and network with other

@@ -1,5 +1,7 @@
 package replica
 
+import "slices"
+
 // fifo is a queue in a reused slice. It has no limit of its own.
 type fifo[T any] struct {
 	items []T
@@ -17,6 +19,9 @@ func (f *fifo[T]) push(v T) {
 	}
 	f.items = append(f.items, v)
 }
+
+// prepend puts items back at the front.
+func (f *fifo[T]) prepend(items []T) { f.items = slices.Insert(f.items, f.head, items...) }
 
 func (f *fifo[T]) peek() (v T, ok bool) {
 	if f.len() == 0 {

@@ -157,9 +157,7 @@ func (c *Core) receiveBeaconAck(q *peer, a *BeaconAck) {
 	if sent.number != a.Number {
 		return
 	}
-	took := max(c.now-sent.sentAt, 1)
-	q.delays.shortest, q.backlog.roundTrip = shorter(q.delays.shortest, took), shorter(q.backlog.roundTrip, took)
-	c.arrived(q, sent.sentAt)
+	q.delays.shortest = shorter(q.delays.shortest, max(c.now-sent.sentAt, 1))
 	if sent.listed == nil {
 		return
 	}

@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"slices"
+
 	"github.com/kringdb/kring/node/txn"
 	"github.com/kringdb/kring/ring"
 )
@@ -116,16 +118,34 @@ func (r *router) deliverLocal() {
 }
 
 // collectMessages moves messages into f while there is room, and returns the room that is left. The last message may exceed
-// it.
-func (q *peer) collectMessages(f *Frame, room int) int {
-	for room > 0 {
-		m, ok := q.messages.peek()
-		if !ok {
+// it. Messages pass a large one that waits for the link, unless they are about the same share of a transaction.
+func (q *peer) collectMessages(f *Frame, room int, link *rooms) int {
+	var large []*txn.Message // that have not left
+	if link.Room != nil {
+		large = slices.Clip(link.Unfinished.Messages)
+	}
+	var waiting []*txn.Message
+	for m, ok := q.messages.peek(); ok && room > 0; m, ok = q.messages.peek() {
+		bytes := m.Bytes()
+		kind := trafficOf(bytes)
+		fits := link.has(kind)
+		if kind == trafficLargeMessage || !fits {
+			q.bulkMessageAt = f.SentAt
+		}
+		if kind == trafficSmallMessage && !fits {
 			break
 		}
 		q.messages.pop()
-		bytes := m.Bytes()
-		f.Messages, q.messageBytes, room = append(f.Messages, m), q.messageBytes-bytes, room-bytes
+		switch follows, repeats := behind(large, m); {
+		case repeats:
+			q.messageBytes -= bytes
+		case follows || !fits:
+			large, waiting = append(large, m), append(waiting, m)
+		default:
+			f.Messages, q.messageBytes, room = append(f.Messages, m), q.messageBytes-bytes, room-bytes
+			link.use(kind, bytes)
+		}
 	}
+	q.messages.prepend(waiting)
 	return room
 }

@@ -132,6 +132,8 @@ type member struct {
 	barrier       uint64 // newest acked one
 	barrierSent   uint64
 	progress      Time   // when match last rose, or the entry after it was last sent
+	crossing      Time   // the last tick at which that entry was in transit
+	repeated      bool   // that entry has arrived without an ack, and was sent again
 	spent         uint64 // of partition.earned, by a joiner
 	ahead         int    // bytes of entries sent to a joiner since it had acked everything
 	toldEnd       bool   // has reported in this epoch where its log ends

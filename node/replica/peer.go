@@ -23,7 +23,8 @@ type peer struct {
 	sidelined bool        // standing.Aside()
 	leaving   bool        // by its last beacon
 	delays    peerDelays
-	backlog   backlog
+	transit   Transit
+	queue     Time // as of the last tick: how long the oldest entry has waited for room on the link
 	demand    demand
 
 	nearSource nearSource
@@ -38,6 +39,7 @@ type peer struct {
 	messages      fifo[*txn.Message]
 	messageBytes  int
 	messagesFirst bool // the last frame had no room for messages
+	bulkMessageAt Time // when a large message last left, or a message last waited for room
 
 	nextBeacon   Time
 	beaconDue    bool
@@ -114,6 +116,7 @@ func (c *Core) peerUp(ev *PeerUp) {
 func (c *Core) peerDown(ev *PeerDown) {
 	q := c.peer(ev.Peer)
 	q.connected, q.messages, q.messageBytes = false, fifo[*txn.Message]{}, 0
+	q.transit = Transit{}
 }
 
 // rewind goes back to m's last ack and asks again how far its log agrees. If m has acked nothing, the search begins at

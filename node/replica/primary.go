@@ -114,12 +114,16 @@ func (c *Core) openIfReady(p *partition) {
 }
 
 // resend sends a member everything since its last ack again if an ack is missing and there was no progress for
-// Config.ResendAfter.
+// Config.ResendAfter. The time on the link does not count.
 func (c *Core) resend(p *partition) {
 	for i := range p.members {
 		m := &p.members[i]
 		owed := m.match < p.last || !m.knows || m.barrier < p.barrier
-		if owed && m.peer.connected && c.now-m.progress >= Time(c.cfg.ResendAfter) {
+		if m.inTransit(&c.cfg) {
+			m.crossing = c.now
+		}
+		if owed && m.peer.connected && c.now-max(m.progress, m.crossing) >= Time(c.cfg.ResendAfter) {
+			m.repeated = m.next > m.match+1
 			c.rewind(p, m)
 			m.progress = c.now
 			c.sendDue(p, m)

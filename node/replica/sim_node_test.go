@@ -412,11 +412,12 @@ func (n *simNode) send(to *simNode) {
 	if n.w.paced {
 		f.Pace = pace
 		f.PreferSnapshots = time.Duration(n.clock())/time.Second%3 != 0
+		f.Room = n.room(to)
 	}
 	undo := n.w.without.collecting(n)
 	more, err := n.core.Collect(n.clock(), l.peer, f)
 	undo()
-	if pace.held {
+	if pace.held || f.Room != nil && f.Room.Full {
 		n.after(simHold/4, func() { n.sendSoon(to) })
 	}
 	if err != nil {
@@ -429,8 +430,24 @@ func (n *simNode) send(to *simNode) {
 		return
 	}
 	sent := *f
+	n.sendInPieces(l, &sent)
 	n.w.transmit(l, &sent)
 	n.after(n.w.between(100*time.Microsecond, 2*time.Millisecond), func() { n.send(to) })
+}
+
+// room makes a link narrow or full for a part of the time.
+func (n *simNode) room(to *simNode) *Room {
+	phase := int(n.clock()/Time(simHold/4)) + to.index
+	return &Room{Small: []int{1 << 20, 1 << 20, 200, 1 << 20, 0}[phase%5], Bulk: []int{1 << 20, 200, 0}[phase%3]}
+}
+
+// sendInPieces lets later frames overtake an append now and then. Unlike a node, it does not keep the order within the
+// partition, on which safety must not depend.
+func (n *simNode) sendInPieces(l *link, f *Frame) {
+	if last := len(f.Appends) - 1; f.Room != nil && last >= 0 && l.up && n.w.chance(n.w.profile.lateChance) {
+		n.w.deliver(l, &Frame{SentAt: f.SentAt, Appends: f.Appends[last:]}, max(n.w.now, l.last)+int64(n.w.delay()+simHold))
+		f.Appends = f.Appends[:last]
+	}
 }
 
 // simPace holds joiners back half of the time, at times that depend on the partition and the node.

@@ -6,7 +6,7 @@ package replica
 // help no client.
 //
 // What a joiner lacks says nothing about its disk. Its pace may hold it back, or it may wait for its turn to load a
-// snapshot.
+// snapshot. Neither does an entry that is still on the link.
 //
 // A node has one log, so its disk hangs for all of its partitions or for none. A new ack from a peer, in any of them,
 // shows that its disk does not hang.
@@ -15,13 +15,15 @@ package replica
 func (c *Core) lookAtDisks() {
 	self := c.selfStuck()
 	for _, q := range c.order {
-		q.lags = false
+		q.lags, q.queue = false, 0
 	}
 	proven := false
 	for _, p := range c.active {
 		for i := range p.members {
 			m := &p.members[i]
-			m.peer.lags = m.peer.lags || m.inSync && m.match < p.durable && !p.asksEnds
+			arrived := m.repeated || !m.inTransit(&c.cfg)
+			m.peer.lags = m.peer.lags || m.inSync && m.match < p.durable && !p.asksEnds && arrived
+			m.noteQueue(p, c.now)
 			if self && m.match > p.durable {
 				m.peer.proven, proven = c.moved, true
 			}

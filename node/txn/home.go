@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/flow/trickle"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/ring"
 )
@@ -70,6 +71,7 @@ type participant struct {
 	states    []entry.State
 	confirmed bool
 	heardAt   Time
+	loggedAt  Time // when logged was set
 	work      int  // see windowWork
 	asked     bool // it has got the Prepare, or after the decision the Commit
 	logged    bool // it has reported that its Prepare is logged
@@ -265,9 +267,12 @@ func (t *Table) receiveAsHome(m *Message) {
 		return
 	}
 	p := &r.participants[i]
-	// A participant that has logged its Prepare has the time of one patience to commit it. Its messages prove no progress.
-	if !p.logged || r.state != voting {
-		p.heardAt, p.logged = t.host.Now(), m.Kind == Pending && m.Seq != 0
+	// A participant that has logged its Prepare must commit it in time, so its messages prove progress only for as long
+	// as the entry may need on the links to its followers.
+	if now := t.host.Now(); !p.logged || r.state != voting {
+		p.heardAt, p.loggedAt, p.logged = now, now, m.Kind == Pending && m.Seq != 0
+	} else if now < p.loggedAt.add(trickle.Longest(r.Shares[i+1].Bytes())) {
+		p.heardAt = now
 	}
 	switch {
 	case r.state == probing && !t.needsOffline(r):
@@ -434,10 +439,20 @@ func (t *Table) tickRun(r *run) {
 	}
 }
 
+// linkedHost is a Host that knows its links.
+type linkedHost interface {
+	// Crossing reports whether messages to or from a partition's primary wait for a link that makes progress.
+	Crossing(ring.PartitionID) bool
+}
+
 // noticeOffline reports whether r has waited too long for a participant, and marks each such one as offline.
 func (t *Table) noticeOffline(r *run) (found bool) {
 	for i := range r.participants {
-		if p := &r.participants[i]; t.awaits(r, p) && t.host.Now() >= p.heardAt.add(r.patience) {
+		p := &r.participants[i]
+		if links, ok := t.host.(linkedHost); ok && t.awaits(r, p) && !p.logged && links.Crossing(p.partition) {
+			p.heardAt = t.host.Now()
+		}
+		if t.awaits(r, p) && t.host.Now() >= p.heardAt.add(r.patience) {
 			t.machine.offline[p.partition], found = true, true
 		}
 	}

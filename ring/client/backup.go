@@ -18,7 +18,10 @@ import (
 // Backups has the calls with which gateways serve kring backup and kring restore. In a secure cluster, they need the
 // identity of a gateway or a node, and RaiseVersions needs an administrator. They retry until their context ends, so it must
 // have a deadline.
-type Backups struct{ client *Client }
+type Backups struct {
+	client *Client
+	bulk   bool // its calls have large answers
+}
 
 const (
 	backupCallTimeout = 5 * time.Second // of one call to a node, so that one that hangs leaves time for its successor
@@ -39,7 +42,7 @@ func (c *Client) Backups() (Backups, error) {
 		return Backups{}, kverr.Newf(kverr.UpgradeFirst, "backups and restores need cluster level %d, and this cluster has level %d: once "+
 			"all members run this release, run 'kring level raise'", ring.BackupLevel, level)
 	}
-	return Backups{c}, nil
+	return Backups{client: c}, nil
 }
 
 // Note changes the coordinators' notes of backups and restores, and returns them.
@@ -61,6 +64,7 @@ func (b Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (re
 	if err := b.checkCluster(req.GetClusterId()); err != nil {
 		return nil, err
 	}
+	b.bulk = true
 	err = b.onPrimary(ctx, ring.PartitionID(req.GetPartition()), func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
 		resp, err = n.ReadPage(ctx, req)
 		return err
@@ -211,9 +215,12 @@ func (b Backups) onNode(ctx context.Context, t *ring.Table, id ring.NodeID, call
 	if failure != nil {
 		return failure
 	}
-	ctx, cancel := context.WithTimeout(ctx, backupCallTimeout)
-	defer cancel()
-	if err := call(ctx, kringv1.NewBackupServiceClient(n.conn)); err != nil {
+	conn := n.conn
+	if b.bulk {
+		conn = n.bulk
+	}
+	service := kringv1.NewBackupServiceClient(conn)
+	if err := conn.meter.Call(ctx, backupCallTimeout, func(ctx context.Context) error { return call(ctx, service) }); err != nil {
 		e := nodeError(err)
 		return kverr.Retry(e.Code, e.RetryAfter, "node "+string(id)+": "+e.Message)
 	}

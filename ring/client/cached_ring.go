@@ -191,7 +191,7 @@ func (c *CachedRing) follow(ctx context.Context, address string, onTable func(*r
 	defer release()
 	ctx, cancel := context.WithCancelCause(ctx) // ends the stream if a message cannot be used
 	defer cancel(nil)
-	c.begin(cancel)
+	c.begin(cancel, conn.meter)
 	defer c.end()
 	started := time.Now()
 	defer func() { settled = settled || heard && time.Since(started) > followSettled }()

@@ -2,8 +2,8 @@ package client
 
 import (
 	"context"
-	"time"
 
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -15,10 +15,11 @@ const maxMissed = 5
 // It exposes a coordinator that is cut off from the others. Watchers can still reach such a coordinator, and would
 // otherwise follow it forever.
 type expectation struct {
-	version uint64      // 0: none
-	missed  int         // streams ended because of it
-	timer   *time.Timer // runs while version is expected and a stream is open
+	version uint64         // 0: none
+	missed  int            // streams ended because of it
+	timer   *flow.Watchdog // runs while version is expected and a stream is open
 	cancel  context.CancelCauseFunc
+	meter   *flow.Meter // of the stream, because a large map takes long on a thin link
 }
 
 // Expect tells the cached ring that the partition map has reached version, according to a coordinator. If the current
@@ -34,7 +35,7 @@ func (c *CachedRing) Expect(version uint64) {
 	}
 	c.expected.version = version
 	if c.expected.cancel != nil {
-		c.expected.timer = time.AfterFunc(c.cfg.ExpectWithin, c.overdue)
+		c.expected.timer = c.expected.meter.Watch(c.cfg.ExpectWithin, c.overdue)
 	}
 }
 
@@ -64,12 +65,12 @@ func (c *CachedRing) overdue() {
 }
 
 // begin starts the timer of a new stream if a version is expected. end undoes what begin did.
-func (c *CachedRing) begin(cancel context.CancelCauseFunc) {
+func (c *CachedRing) begin(cancel context.CancelCauseFunc, meter *flow.Meter) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.expected.cancel = cancel
+	c.expected.cancel, c.expected.meter = cancel, meter
 	if c.expected.version != 0 {
-		c.expected.timer = time.AfterFunc(c.cfg.ExpectWithin, c.overdue)
+		c.expected.timer = c.expected.meter.Watch(c.cfg.ExpectWithin, c.overdue)
 	}
 }
 

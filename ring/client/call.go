@@ -22,6 +22,7 @@ type call struct {
 	mutation        bool
 	wantExisted     bool
 	unary           bool
+	bulk            bool // it is a part of a long job, and travels with the large values
 	attributes      *kringv1.Attributes
 	condition       *kringv1.Condition
 	increment       int64

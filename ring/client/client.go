@@ -90,7 +90,7 @@ func newClient(cfg Config) (*Client, error) {
 	}
 	l := limits{requests: int64(cfg.MaxInFlight), bytes: int64(cfg.MaxInFlightBytes), largeValue: cfg.LargeValue, silent: silentAfter}
 	if cfg.Zone != "" || cfg.Beside != "" {
-		c.near, l.countsBytes = near.NewChooser(cfg.Zone, cfg.Beside), true
+		c.near = near.NewChooser(cfg.Zone, cfg.Beside)
 	}
 	c.pool = newPool(l, coordinators.cfg.DialOptions, cfg.Logger, &c.frames)
 	c.feeds = newFeeds(c)

@@ -67,7 +67,7 @@ type api struct {
 	kringv1.FenceControlServiceClient
 }
 
-func newAPI(conn *grpc.ClientConn) api {
+func newAPI(conn connection) api {
 	return api{kringv1.NewCoordinatorServiceClient(conn), kringv1.NewOperationsServiceClient(conn), kringv1.NewAccessServiceClient(conn),
 		kringv1.NewBackupControlServiceClient(conn), kringv1.NewFenceControlServiceClient(conn)}
 }
@@ -75,7 +75,7 @@ func newAPI(conn *grpc.ClientConn) api {
 // seedConn is a connection and the number of calls that use it now. It is closed once it is idle and its address is no
 // longer a seed.
 type seedConn struct {
-	conn *grpc.ClientConn
+	conn connection
 	uses int
 }
 
@@ -363,17 +363,17 @@ func (c *Coordinators) order(ctx context.Context) []string {
 }
 
 // acquire returns the connection to address, and a function that releases it after the call.
-func (c *Coordinators) acquire(address string) (*grpc.ClientConn, func(), error) {
+func (c *Coordinators) acquire(address string) (connection, func(), error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		return nil, nil, errClosed
+		return connection{}, nil, errClosed
 	}
 	s := c.conns[address]
 	if s == nil {
-		conn, err := dial(address, c.cfg.DialOptions)
+		conn, err := newConnection(address, nil, c.cfg.DialOptions)
 		if err != nil {
-			return nil, nil, kverr.New(kverr.Unavailable, err.Error())
+			return connection{}, nil, kverr.New(kverr.Unavailable, err.Error())
 		}
 		s = &seedConn{conn: conn}
 		c.conns[address] = s

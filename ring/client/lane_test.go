@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/flow"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -114,7 +115,7 @@ func TestNoRequestIsHeldForLong(t *testing.T) {
 // TestLanesTakeTurns checks that neither lane starves if the other has more requests than frames can hold.
 func TestLanesTakeTurns(t *testing.T) {
 	for full, other := range map[int]int{laneReads: laneWrites, laneWrites: laneReads} {
-		s := newBatchStream("n1", nil, time.Minute, new(atomic.Uint64))
+		s := newBatchStream("n1", connection{meter: new(flow.Meter)}, time.Minute, new(atomic.Uint64))
 		s.mu.Lock()
 		for range 3 * frameRequests {
 			s.lanes[full].push(&waiter{bytes: 1})

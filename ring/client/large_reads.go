@@ -4,11 +4,8 @@ import (
 	"cmp"
 	"context"
 	"hash/maphash"
-	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -17,18 +14,11 @@ import (
 // for small requests has a limit. If the node finds more, the client repeats the read on the stream for large values.
 // There, the callers take turns by the bytes that they expect.
 
-const (
-	// largeWindow bounds the bytes of large answers that one node owes. It is three windows of a gRPC stream.
-	largeWindow = 6 << 20
-	// largeTurn is how long a read counts. After that, it probably waits for a lock or a failover.
-	largeTurn = 2 * time.Second
-	// unknownLarge is what a read counts for if the node has not named its size.
-	unknownLarge = 1 << 20
-)
+// unknownLarge is what a read counts for if the node has not named its size.
+const unknownLarge = 256 << 10
 
 // largeReads is the state of a node's large answers.
 type largeReads struct {
-	window *admission.Budget
 	// sizes has the sizes of recent large answers, each below a part of its read's hash. A repeated read so saves the
 	// first try. For the single keys of a node of an earlier release, which ignores the limit, it is the only sign.
 	sizes [1024]atomic.Uint64
@@ -63,7 +53,7 @@ func (n *node) read(ctx context.Context, q *call, w *waiter) *kverr.Error {
 		expected = n.readSmall(ctx, q, w)
 	}
 	if expected > 0 {
-		if err := n.readLarge(ctx, w, expected); err != nil {
+		if err := n.doLarge(ctx, q, w, expected); err != nil {
 			return err
 		}
 	}
@@ -81,9 +71,11 @@ func (n *node) readSmall(ctx context.Context, q *call, w *waiter) (expected int)
 		return unknownLarge
 	}
 	limit := min(n.limits.largeValue, MaxAtomicBytes)
-	// One value delays no other request if there is none. A second try for a reservation would delay its next holder.
-	alone := len(q.parts) == 0 && n.requests.Load() == 1
-	if alone || w.reserved || 0 < q.readLimit && q.readLimit <= limit {
+	if len(q.parts) == 0 && n.requests.Load() == 1 { // the value delays only requests that follow before it has arrived
+		limit = max(limit, unknownLarge)
+	}
+	// A second try for a reservation would delay its next holder.
+	if w.reserved || 0 < q.readLimit && q.readLimit <= limit {
 		n.do(ctx, w, false)
 		return 0
 	}
@@ -94,24 +86,4 @@ func (n *node) readSmall(ctx context.Context, q *call, w *waiter) (expected int)
 		return 0
 	}
 	return cmp.Or(int(w.response.GetValueBytes()), min(cmp.Or(q.readLimit, unknownLarge), unknownLarge))
-}
-
-// readLarge sends a read on the stream for large values, in its caller's turn.
-func (n *node) readLarge(ctx context.Context, w *waiter, expected int) *kverr.Error {
-	deadline := w.deadline
-	if w.request.Near { // its deadline moves up to this limit while the node's data arrives
-		deadline = w.progress.Limit
-	}
-	ticket, err := n.answers.window.Enter(ctx, admission.Request{
-		Caller: admission.CallerOf(ctx), Cost: min(expected, largeWindow/3), Deadline: deadline, Resumes: w.reserved,
-		Gone: func() bool { return !time.Now().Before(deadline) },
-	})
-	if err != nil {
-		return n.noTurn(ctx, err)
-	}
-	leave := sync.OnceFunc(ticket.Leave)
-	defer leave()
-	defer time.AfterFunc(largeTurn, leave).Stop()
-	n.do(ctx, w, true)
-	return nil
 }

@@ -2,18 +2,16 @@ package client
 
 import (
 	"context"
-	"slices"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/flow"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/client/internal/near"
 )
 
 // limits holds the bounds for requests to one node.
@@ -21,26 +19,25 @@ type limits struct {
 	requests, bytes int64
 	largeValue      int           // values of this size or more use the large stream
 	silent          time.Duration // time without answers after which the node gets a health check
-	countsBytes     bool          // near reads need to know how many have arrived
 }
 
 // busyAfter is the RetryAfter of requests that the client refuses because too much already waits for the node.
 const busyAfter = 50 * time.Millisecond
 
-// node is one storage node at one address. Its connection has one stream for small requests and one for large values,
-// so that small requests never wait behind large ones.
+// node is one storage node at one address. It has one stream for small requests, and one for large values.
 type node struct {
 	id            ring.NodeID
 	address       string
 	via           ring.NodeID // the node that relays the connection; empty: it is direct
 	limits        limits
-	conn          *grpc.ClientConn
+	links         links
+	conn          connection // for small requests
+	bulk, feeds   connection // for large values and pages, and for watches
 	client        kringv1.DataServiceClient
 	small, large  *batchStream
 	reads, writes *admission.Gate
 	crowd         *admission.Budget // see enterCrowd
 	answers       largeReads
-	received      *atomic.Uint64 // bytes; 0 unless limits.countsBytes
 
 	// What callers wait for now, within limits.
 	requests, bytes atomic.Int64
@@ -53,21 +50,24 @@ type node struct {
 	smallStart, largeStart sync.Once
 }
 
-func newNode(m *ring.Member, l limits, frames *atomic.Uint64, extra []grpc.DialOption) (*node, error) {
-	received := new(atomic.Uint64)
-	if l.countsBytes { // a dialer in extra replaces this one
-		extra = slices.Concat([]grpc.DialOption{grpc.WithContextDialer(near.CountingDialer(received))}, extra)
-	}
-	conn, err := dial(m.Address, extra)
-	if err != nil {
-		return nil, err
-	}
-	client := kringv1.NewDataServiceClient(conn)
+func newNode(m *ring.Member, p *pool, relay flow.Dialer) (_ *node, err error) {
 	n := &node{
-		id: m.Node, address: m.Address, limits: l, conn: conn, client: client,
-		small: newBatchStream(m.Node, conn, l.silent, frames), large: newBatchStream(m.Node, conn, l.silent, frames),
-		reads: admission.NewNodeGate(), writes: admission.NewNodeGate(), received: received,
-		crowd: admission.NewBudget(l.requests * 3 / 8), answers: largeReads{window: admission.NewBudget(largeWindow)},
+		id: m.Node, address: m.Address, limits: p.limits, links: p.links,
+		reads: admission.NewNodeGate(), writes: admission.NewNodeGate(), crowd: admission.NewBudget(p.limits.requests * 3 / 8),
+	}
+	for _, conn := range []*connection{&n.conn, &n.bulk, &n.feeds} {
+		if *conn, err = newConnection(m.Address, relay, p.extra); err != nil {
+			return nil, err // only the first can fail, because all have the same options
+		}
+	}
+	n.client = kringv1.NewDataServiceClient(n.conn)
+	n.small = newBatchStream(m.Node, n.conn, p.limits.silent, p.frames)
+	n.large = newBatchStream(m.Node, n.bulk, p.limits.silent, p.frames)
+	n.large.alive = func(ctx context.Context) error {
+		if n.large.uploads(p.limits.largeValue) { // the check would wait behind them, and their progress is not visible here
+			return signOfLife(ctx, n.conn)
+		}
+		return signOfLife(ctx, n.bulk)
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	return n, nil
@@ -86,13 +86,15 @@ func (n *node) isLarge(w *waiter) bool {
 // exchange sends w on the stream for its size and that of its answer. After an error, it has no answer and no effect.
 func (n *node) exchange(ctx context.Context, q *call, w *waiter) *kverr.Error {
 	if w.request.Near {
-		w.progress.Begin(n.received)
+		w.progress.Begin(&n.conn.meter.Received)
 	}
 	switch {
 	case q.unary:
 		n.single(ctx, w)
 	case q.returnsValues():
 		return n.read(ctx, q, w)
+	case !w.reserved && (q.bulk || n.isLarge(w)): // a reservation would end while its write waits
+		return n.doLarge(ctx, q, w, w.bytes)
 	default:
 		n.do(ctx, w, n.isLarge(w))
 	}
@@ -186,11 +188,11 @@ func nodeError(err error) *kverr.Error {
 // refuses reports whether a stream of n refuses requests now.
 func (n *node) refuses() bool { return n.small.refuses() || n.large.refuses() }
 
-// close ends the streams and the connection. Requests on the streams fail.
+// close ends the streams and the connections. Requests on the streams fail.
 func (n *node) close() error {
 	n.mu.Lock()
 	n.cancel()
 	n.mu.Unlock()
 	n.running.Wait()
-	return n.conn.Close()
+	return errors.Join(n.conn.Close(), n.bulk.Close(), n.feeds.Close())
 }

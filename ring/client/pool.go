@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -19,6 +21,7 @@ import (
 // address.
 type pool struct {
 	limits limits
+	links  links
 	extra  []grpc.DialOption
 	logger *slog.Logger
 	frames *atomic.Uint64
@@ -36,6 +39,7 @@ type pool struct {
 
 func newPool(l limits, extra []grpc.DialOption, logger *slog.Logger, frames *atomic.Uint64) *pool {
 	p := &pool{limits: l, extra: extra, logger: logger, frames: frames}
+	p.links = links{up: admission.NewLink(), down: admission.NewLink()}
 	p.nodes.Store(&map[ring.NodeID]*node{})
 	p.detours.init(p)
 	return p
@@ -70,11 +74,11 @@ func (p *pool) node(m *ring.Member) (*node, *kverr.Error) {
 
 // connect returns a new node for m. If via is not nil, that node relays the connection. Called with mu held.
 func (p *pool) connect(m *ring.Member, via *node) (*node, error) {
-	extra := p.extra
+	var relay flow.Dialer
 	if via != nil {
-		extra = append(slices.Clone(extra), grpc.WithContextDialer(relayed(via.conn, m.Node)))
+		relay = relayed(via.conn, m.Node)
 	}
-	n, err := newNode(m, p.limits, p.frames, extra)
+	n, err := newNode(m, p, relay)
 	if err != nil {
 		return nil, err
 	}

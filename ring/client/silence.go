@@ -58,11 +58,16 @@ func (s *batchStream) watch(ctx context.Context) bool {
 	}
 }
 
-// asks reports whether the node answers a health check in time.
+// asks reports whether the node answers a health check in time. The answer may wait behind large ones.
 func (s *batchStream) asks(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.silent)
-	defer cancel()
-	return s.alive(ctx) == nil
+	return s.meter.Call(ctx, s.silent, s.alive) == nil
+}
+
+// uploads reports whether requests with at least so many bytes are unanswered.
+func (s *batchStream) uploads(bytes int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.wireBytes >= bytes
 }
 
 // awaitLife repeats the health check until the node answers, and reports whether it did before ctx ended. Meanwhile,

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -49,6 +50,7 @@ type batchStream struct {
 	node   ring.NodeID
 	open   func(context.Context) (grpc.BidiStreamingClient[kringv1.BatchRequest, kringv1.BatchResponse], error)
 	alive  func(context.Context) error // makes a health check
+	meter  *flow.Meter                 // of the connection
 	silent time.Duration               // time without any answer after which alive is called
 	failed func()                      // called after each stream on which the node has answered nothing; nil: none
 	frames *atomic.Uint64              // counts the frames sent
@@ -88,13 +90,14 @@ type wireEntry struct {
 	released time.Time // when the partition map first said that the node released the partition; zero: never
 }
 
-func newBatchStream(node ring.NodeID, conn grpc.ClientConnInterface, silent time.Duration, frames *atomic.Uint64) *batchStream {
+func newBatchStream(node ring.NodeID, conn connection, silent time.Duration, frames *atomic.Uint64) *batchStream {
 	return &batchStream{
 		node: node,
 		open: func(ctx context.Context) (grpc.BidiStreamingClient[kringv1.BatchRequest, kringv1.BatchResponse], error) {
 			return kringv1.NewDataServiceClient(conn).Batch(ctx)
 		},
 		alive:  func(ctx context.Context) error { return signOfLife(ctx, conn) },
+		meter:  conn.meter,
 		silent: silent,
 		frames: frames,
 		lanes:  [laneCount]lane{laneReserved: {urgent: true}},

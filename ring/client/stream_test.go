@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -84,7 +85,7 @@ func newScript(t *testing.T) *script { return newScriptWith(t, func(*batchStream
 // newScriptWith calls change to set up the stream before it runs.
 func newScriptWith(t *testing.T, change func(*batchStream)) *script {
 	s := &script{opens: make(chan error), opened: make(chan *scriptedStream, 1)}
-	s.stream = newBatchStream("n1", nil, time.Minute, &s.frames)
+	s.stream = newBatchStream("n1", connection{meter: new(flow.Meter)}, time.Minute, &s.frames)
 	s.stream.open = func(ctx context.Context) (
 		grpc.BidiStreamingClient[kringv1.BatchRequest, kringv1.BatchResponse], error,
 	) {
@@ -246,7 +247,7 @@ func TestStreamEndedInGoodOrder(t *testing.T) {
 // must get an error after which it retries.
 func TestClosedStreamSendsCallersOn(t *testing.T) {
 	var frames atomic.Uint64
-	s := newBatchStream("n1", nil, time.Minute, &frames)
+	s := newBatchStream("n1", connection{meter: new(flow.Meter)}, time.Minute, &frames)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	s.run(ctx)
@@ -326,7 +327,7 @@ func TestLeavingAfterTheAnswerTakesTheAnswer(t *testing.T) {
 }
 
 func TestFramesAndWindowAreBounded(t *testing.T) {
-	s := newBatchStream("n1", nil, time.Minute, new(atomic.Uint64))
+	s := newBatchStream("n1", connection{meter: new(flow.Meter)}, time.Minute, new(atomic.Uint64))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	deadline := time.Now().Add(time.Minute)

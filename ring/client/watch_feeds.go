@@ -217,9 +217,9 @@ func (fs *feeds) exchange(ctx context.Context, n *node, f *feed) error {
 	defer sender.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	silence := time.AfterFunc(feedSilence, cancel)
+	silence := n.feeds.meter.Watch(feedSilence, cancel)
 	defer silence.Stop()
-	stream, err := kringv1.NewFeedServiceClient(n.conn).Feed(ctx)
+	stream, err := kringv1.NewFeedServiceClient(n.feeds).Feed(ctx)
 	if err != nil {
 		return err
 	}
@@ -231,7 +231,7 @@ func (fs *feeds) exchange(ctx context.Context, n *node, f *feed) error {
 			return err
 		}
 		fs.do(func(h *hub) { h.receive(f, resp) })
-		silence.Reset(feedSilence)
+		silence.Reset()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/flow"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client/internal/near"
@@ -47,7 +48,7 @@ func TestNearReadWaitsWhileDataArrives(t *testing.T) {
 	for arrivesFor, waits := range map[time.Duration]time.Duration{0: 100 * ms, 350 * ms: 500 * ms, time.Minute: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			var received atomic.Uint64
-			began, s := time.Now(), newBatchStream("n1", nil, silentAfter, nil)
+			began, s := time.Now(), newBatchStream("n1", connection{meter: new(flow.Meter)}, silentAfter, nil)
 			w := &waiter{done: make(chan struct{}, 1), deadline: began.Add(near.Patience), ownTime: true}
 			w.progress.Limit = began.Add(time.Second)
 			w.progress.Begin(&received)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/kringdb/kring/internal/flow/trickle"
 	"github.com/kringdb/kring/internal/system"
 )
 
@@ -180,6 +181,26 @@ type streamConn struct {
 	net.Conn
 	stream *stream
 	expect []byte // expected greeting; nil: none, or already checked. Only the reader uses it.
+
+	deadline time.Time // of raft's call; zero: none. Only the writer uses it
+}
+
+// SetDeadline begins a call of raft, which allows a fixed time for any number of entries.
+func (c *streamConn) SetDeadline(t time.Time) error {
+	c.deadline = t
+	return c.Conn.SetDeadline(t)
+}
+
+// Write gives the bytes of a call the time to cross a thin link. Raft finds a dead peer by its heartbeats, which are
+// small and have their own connection.
+func (c *streamConn) Write(b []byte) (int, error) {
+	if !c.deadline.IsZero() {
+		left := time.Until(c.deadline)
+		if err := c.SetDeadline(time.Now().Add(max(left, min(left+trickle.Longest(len(b)), trickle.LongestWait)))); err != nil {
+			return 0, err
+		}
+	}
+	return c.Conn.Write(b)
 }
 
 func (c *streamConn) Read(b []byte) (int, error) {

@@ -24,6 +24,8 @@ type conn struct {
 
 	incoming        bytes.Buffer
 	arrivals        []arrival // of the bytes in incoming, in their order
+	unsent          int       // the last bytes of incoming, which wait for a limited link
+	crossing        bool      // a burst is on that link
 	closed, reset   bool
 	readBy, writeBy time.Time
 
@@ -93,7 +95,7 @@ func (c *conn) Read(b []byte) (int, error) {
 			c.wakeAt(c.arrivals[0].at)
 		case len(c.arrivals) > 0:
 			return c.take(b, now)
-		case c.peer.closed:
+		case c.peer.closed && c.unsent == 0:
 			return 0, io.EOF
 		}
 		c.wakeAt(c.readBy)
@@ -130,7 +132,7 @@ func (c *conn) Write(b []byte) (int, error) {
 			return 0, failure("write", err)
 		case c.peer.closed && !n.isCut(from, to) && !n.isCut(to, from):
 			// A reset does not overtake data. After a failed write, gRPC spins until its reader has failed too.
-			if slices.ContainsFunc(c.arrivals, func(a arrival) bool { return a.at.After(now) }) {
+			if c.unsent > 0 || slices.ContainsFunc(c.arrivals, func(a arrival) bool { return a.at.After(now) }) {
 				return len(b), nil
 			}
 			return 0, failure("write", syscall.EPIPE)
@@ -139,7 +141,8 @@ func (c *conn) Write(b []byte) (int, error) {
 		case c.peer.incoming.Len() < window:
 			n.traffic.Writes++
 			n.traffic.Bytes += int64(len(b))
-			c.peer.expect(len(b), now, n.delay(from, to))
+			c.peer.unsent += len(b)
+			c.peer.transmit(now)
 			return c.peer.incoming.Write(b)
 		}
 		c.wakeAt(c.writeBy)

@@ -27,6 +27,7 @@ type Network struct {
 	conns     map[*conn]struct{}
 	cuts      map[link]int // how many faults cut each link
 	slow      map[netip.Addr]time.Duration
+	wires     map[link]*wire
 	ports     uint16
 	traffic   Traffic
 	changed   chan struct{} // closed and replaced at each change
@@ -42,7 +43,8 @@ type Traffic struct{ Writes, Datagrams, Bytes int64 }
 func New(latency time.Duration) *Network {
 	return &Network{
 		latency: latency, listeners: map[netip.AddrPort]*Listener{}, sockets: map[netip.AddrPort]*Socket{}, conns: map[*conn]struct{}{},
-		cuts: map[link]int{}, slow: map[netip.Addr]time.Duration{}, changed: make(chan struct{}),
+		wires: map[link]*wire{},
+		cuts:  map[link]int{}, slow: map[netip.Addr]time.Duration{}, changed: make(chan struct{}),
 	}
 }
 

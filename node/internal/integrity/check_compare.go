@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -239,14 +240,15 @@ func (c *Checker) awaitApplied(ctx context.Context, id ring.PartitionID, seq uin
 
 // peerConnections keeps the connections of one check.
 type peerConnections struct {
-	node *Config
-	open map[string]*grpc.ClientConn // by address
+	meter *flow.Meter // of all
+	node  *Config
+	open  map[string]*grpc.ClientConn // by address
 }
 
 const maxPeerConnections = 16
 
 func newPeerConnections(n *Config) peerConnections {
-	return peerConnections{node: n, open: make(map[string]*grpc.ClientConn)}
+	return peerConnections{node: n, meter: new(flow.Meter), open: make(map[string]*grpc.ClientConn)}
 }
 
 func (p *peerConnections) to(address string) (*grpc.ClientConn, error) {
@@ -256,7 +258,8 @@ func (p *peerConnections) to(address string) (*grpc.ClientConn, error) {
 	if len(p.open) >= maxPeerConnections {
 		p.close()
 	}
-	conn, err := grpc.NewClient(address, p.node.DialOptions...)
+	counted := []grpc.DialOption{grpc.WithContextDialer(p.meter.Count(flow.TCP()))}
+	conn, err := grpc.NewClient(address, append(counted, p.node.DialOptions...)...)
 	if err == nil {
 		p.open[address] = conn
 	}

@@ -46,9 +46,8 @@ func (s *repairSource) call(ctx context.Context, m *ring.Member, f func(context.
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, repairCallTimeout)
-	defer cancel()
-	if err = f(ctx, conn); status.Code(err) == codes.DeadlineExceeded {
+	err = s.peers.meter.Call(ctx, repairCallTimeout, func(ctx context.Context) error { return f(ctx, conn) })
+	if errors.Is(err, context.DeadlineExceeded) {
 		s.silent[m.Node] = err
 	}
 	return err

@@ -22,21 +22,26 @@ const (
 )
 
 type PeerFrame struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hello         *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`                  // first frame only
-	SentAt        int64                  `protobuf:"varint,2,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"` // sender's boot-time clock, nanoseconds; opaque to the receiver, echoed in acks
-	Appends       []*Append              `protobuf:"bytes,3,rep,name=appends,proto3" json:"appends,omitempty"`
-	Acks          []*Ack                 `protobuf:"bytes,4,rep,name=acks,proto3" json:"acks,omitempty"`
-	Beacon        *Beacon                `protobuf:"bytes,5,opt,name=beacon,proto3" json:"beacon,omitempty"`
-	BeaconAck     *BeaconAck             `protobuf:"bytes,6,opt,name=beacon_ack,json=beaconAck,proto3" json:"beacon_ack,omitempty"`
-	Decided       []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"`                                // the sender has asked for these, and the receiver leads them
-	Messages      []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"`                              // from cluster level 6 on
-	DiskPressure  uint32                 `protobuf:"varint,9,opt,name=disk_pressure,json=diskPressure,proto3" json:"disk_pressure,omitempty"` // of the sender's disk. 1: full; 2: half of its reserve is used too
-	NearRequest   *NearRequest           `protobuf:"bytes,10,opt,name=near_request,json=nearRequest,proto3" json:"near_request,omitempty"`    // only from a node that gets near reads; older releases ignore it
-	NearGrant     *NearGrant             `protobuf:"bytes,11,opt,name=near_grant,json=nearGrant,proto3" json:"near_grant,omitempty"`          // only to a node that has sent a near_request
-	ClosedFence   uint64                 `protobuf:"varint,12,opt,name=closed_fence,json=closedFence,proto3" json:"closed_fence,omitempty"`   // the number of the sender's fence, unless that is open. From cluster level 9 on
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Hello        *Hello                 `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`                  // first frame only
+	SentAt       int64                  `protobuf:"varint,2,opt,name=sent_at,json=sentAt,proto3" json:"sent_at,omitempty"` // sender's boot-time clock, nanoseconds; opaque to the receiver, echoed in acks
+	Appends      []*Append              `protobuf:"bytes,3,rep,name=appends,proto3" json:"appends,omitempty"`
+	Acks         []*Ack                 `protobuf:"bytes,4,rep,name=acks,proto3" json:"acks,omitempty"`
+	Beacon       *Beacon                `protobuf:"bytes,5,opt,name=beacon,proto3" json:"beacon,omitempty"`
+	BeaconAck    *BeaconAck             `protobuf:"bytes,6,opt,name=beacon_ack,json=beaconAck,proto3" json:"beacon_ack,omitempty"`
+	Decided      []*Partition           `protobuf:"bytes,7,rep,name=decided,proto3" json:"decided,omitempty"`                                // the sender has asked for these, and the receiver leads them
+	Messages     []*TransactionMessage  `protobuf:"bytes,8,rep,name=messages,proto3" json:"messages,omitempty"`                              // from cluster level 6 on
+	DiskPressure uint32                 `protobuf:"varint,9,opt,name=disk_pressure,json=diskPressure,proto3" json:"disk_pressure,omitempty"` // of the sender's disk. 1: full; 2: half of its reserve is used too
+	NearRequest  *NearRequest           `protobuf:"bytes,10,opt,name=near_request,json=nearRequest,proto3" json:"near_request,omitempty"`    // only from a node that gets near reads; older releases ignore it
+	NearGrant    *NearGrant             `protobuf:"bytes,11,opt,name=near_grant,json=nearGrant,proto3" json:"near_grant,omitempty"`          // only to a node that has sent a near_request
+	ClosedFence  uint64                 `protobuf:"varint,12,opt,name=closed_fence,json=closedFence,proto3" json:"closed_fence,omitempty"`   // the number of the sender's fence, unless that is open. From cluster level 9 on
+	// The following fields are used only if both Hellos have `receipts`.
+	WantsReceipt    bool   `protobuf:"varint,13,opt,name=wants_receipt,json=wantsReceipt,proto3" json:"wants_receipt,omitempty"`
+	Receipt         uint64 `protobuf:"varint,14,opt,name=receipt,proto3" json:"receipt,omitempty"`                                          // from the called node: it has received so many frames since the Hello
+	Piece           []byte `protobuf:"bytes,15,opt,name=piece,proto3" json:"piece,omitempty"`                                               // the next bytes of another encoded PeerFrame, which is too large to travel whole
+	BytesAfterPiece uint32 `protobuf:"varint,16,opt,name=bytes_after_piece,json=bytesAfterPiece,proto3" json:"bytes_after_piece,omitempty"` // of that frame
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *PeerFrame) Reset() {
@@ -149,6 +154,34 @@ func (x *PeerFrame) GetNearGrant() *NearGrant {
 func (x *PeerFrame) GetClosedFence() uint64 {
 	if x != nil {
 		return x.ClosedFence
+	}
+	return 0
+}
+
+func (x *PeerFrame) GetWantsReceipt() bool {
+	if x != nil {
+		return x.WantsReceipt
+	}
+	return false
+}
+
+func (x *PeerFrame) GetReceipt() uint64 {
+	if x != nil {
+		return x.Receipt
+	}
+	return 0
+}
+
+func (x *PeerFrame) GetPiece() []byte {
+	if x != nil {
+		return x.Piece
+	}
+	return nil
+}
+
+func (x *PeerFrame) GetBytesAfterPiece() uint32 {
+	if x != nil {
+		return x.BytesAfterPiece
 	}
 	return 0
 }
@@ -450,6 +483,7 @@ type Hello struct {
 	// settings is therefore refused.
 	LeaseNanos    int64   `protobuf:"varint,4,opt,name=lease_nanos,json=leaseNanos,proto3" json:"lease_nanos,omitempty"`
 	Drift         float64 `protobuf:"fixed64,5,opt,name=drift,proto3" json:"drift,omitempty"`
+	Receipts      bool    `protobuf:"varint,6,opt,name=receipts,proto3" json:"receipts,omitempty"` // the sender knows receipts and pieces
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -517,6 +551,13 @@ func (x *Hello) GetDrift() float64 {
 		return x.Drift
 	}
 	return 0
+}
+
+func (x *Hello) GetReceipts() bool {
+	if x != nil {
+		return x.Receipts
+	}
+	return false
 }
 
 // Append carries entries of one partition from its primary.
@@ -1315,7 +1356,7 @@ var File_kring_v1_peer_proto protoreflect.FileDescriptor
 
 const file_kring_v1_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\x97\x04\n" +
+	"\x13kring/v1/peer.proto\x12\bkring.v1\x1a\x13kring/v1/data.proto\x1a\x13kring/v1/ring.proto\"\x98\x05\n" +
 	"\tPeerFrame\x12%\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.kring.v1.HelloR\x05hello\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12*\n" +
@@ -1331,7 +1372,11 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	" \x01(\v2\x15.kring.v1.NearRequestR\vnearRequest\x122\n" +
 	"\n" +
 	"near_grant\x18\v \x01(\v2\x13.kring.v1.NearGrantR\tnearGrant\x12!\n" +
-	"\fclosed_fence\x18\f \x01(\x04R\vclosedFence\"9\n" +
+	"\fclosed_fence\x18\f \x01(\x04R\vclosedFence\x12#\n" +
+	"\rwants_receipt\x18\r \x01(\bR\fwantsReceipt\x12\x18\n" +
+	"\areceipt\x18\x0e \x01(\x04R\areceipt\x12\x14\n" +
+	"\x05piece\x18\x0f \x01(\fR\x05piece\x12*\n" +
+	"\x11bytes_after_piece\x18\x10 \x01(\rR\x0fbytesAfterPiece\"9\n" +
 	"\vNearRequest\x12\x14\n" +
 	"\x05wants\x18\x01 \x01(\bR\x05wants\x12\x14\n" +
 	"\x05taken\x18\x02 \x01(\x04R\x05taken\"\xd2\x02\n" +
@@ -1367,7 +1412,7 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\x05parts\x18\f \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x120\n" +
 	"\x06states\x18\r \x03(\v2\x18.kring.v1.Response.StateR\x06states\x12\x18\n" +
 	"\aoutcome\x18\x0e \x01(\rR\aoutcome\x12\x16\n" +
-	"\x06reason\x18\x0f \x01(\tR\x06reason\"\xa9\x01\n" +
+	"\x06reason\x18\x0f \x01(\tR\x06reason\"\xc5\x01\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12+\n" +
@@ -1376,7 +1421,8 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"boot_count\x18\x03 \x01(\x04R\tbootCount\x12\x1f\n" +
 	"\vlease_nanos\x18\x04 \x01(\x03R\n" +
 	"leaseNanos\x12\x14\n" +
-	"\x05drift\x18\x05 \x01(\x01R\x05drift\"\x90\x03\n" +
+	"\x05drift\x18\x05 \x01(\x01R\x05drift\x12\x1a\n" +
+	"\breceipts\x18\x06 \x01(\bR\breceipts\"\x90\x03\n" +
 	"\x06Append\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +

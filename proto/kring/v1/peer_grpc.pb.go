@@ -31,7 +31,7 @@ const (
 type PeerServiceClient interface {
 	// Exchange carries everything that the caller has for the called node: entries and beacons as primary, acks as
 	// follower. Each node opens one stream to each other node. The caller's first frame is a Hello. The called node answers
-	// with one frame that contains its own Hello, and sends nothing after that. Messages may be lost when a stream
+	// with one frame that contains its own Hello, and after that only receipts. Messages may be lost when a stream
 	// breaks; the protocol expects that.
 	Exchange(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[PeerFrame, PeerFrame], error)
 	// Snapshot streams the applied state of one partition from its primary to a joiner. The joiner needs it if the
@@ -89,7 +89,7 @@ type PeerService_SnapshotClient = grpc.ServerStreamingClient[SnapshotChunk]
 type PeerServiceServer interface {
 	// Exchange carries everything that the caller has for the called node: entries and beacons as primary, acks as
 	// follower. Each node opens one stream to each other node. The caller's first frame is a Hello. The called node answers
-	// with one frame that contains its own Hello, and sends nothing after that. Messages may be lost when a stream
+	// with one frame that contains its own Hello, and after that only receipts. Messages may be lost when a stream
 	// breaks; the protocol expects that.
 	Exchange(grpc.BidiStreamingServer[PeerFrame, PeerFrame]) error
 	// Snapshot streams the applied state of one partition from its primary to a joiner. The joiner needs it if the

@@ -24,16 +24,17 @@ const (
 // Delays is what a node has measured in about one second. The leading coordinator compares these reports to find slow nodes.
 // All times are means in microseconds; 0: nothing was measured.
 type Delays struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Peers           []*Delays_Peer         `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`                                               // at most 64
-	SyncMicros      uint32                 `protobuf:"varint,2,opt,name=sync_micros,json=syncMicros,proto3" json:"sync_micros,omitempty"`                  // until a record of the node's own log is on disk
-	StallMicros     uint32                 `protobuf:"varint,3,opt,name=stall_micros,json=stallMicros,proto3" json:"stall_micros,omitempty"`               // how late the node's timers fire
-	CpuPercent      uint32                 `protobuf:"varint,4,opt,name=cpu_percent,json=cpuPercent,proto3" json:"cpu_percent,omitempty"`                  // of the cores that the node may use
-	Chores          bool                   `protobuf:"varint,5,opt,name=chores,proto3" json:"chores,omitempty"`                                            // the node receives copies, compacts its data, or works for a backup or a check
-	MovesCpuPercent uint32                 `protobuf:"varint,6,opt,name=moves_cpu_percent,json=movesCpuPercent,proto3" json:"moves_cpu_percent,omitempty"` // the part of cpu_percent that snapshots have taken, estimated
-	Millicores      uint32                 `protobuf:"varint,7,opt,name=millicores,proto3" json:"millicores,omitempty"`                                    // that the node may use; 0: not reported
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Peers            []*Delays_Peer         `protobuf:"bytes,1,rep,name=peers,proto3" json:"peers,omitempty"`                                                // at most 64
+	SyncMicros       uint32                 `protobuf:"varint,2,opt,name=sync_micros,json=syncMicros,proto3" json:"sync_micros,omitempty"`                   // until a record of the node's own log is on disk
+	StallMicros      uint32                 `protobuf:"varint,3,opt,name=stall_micros,json=stallMicros,proto3" json:"stall_micros,omitempty"`                // how late the node's timers fire
+	CpuPercent       uint32                 `protobuf:"varint,4,opt,name=cpu_percent,json=cpuPercent,proto3" json:"cpu_percent,omitempty"`                   // of the cores that the node may use
+	Chores           bool                   `protobuf:"varint,5,opt,name=chores,proto3" json:"chores,omitempty"`                                             // the node receives copies, compacts its data, or works for a backup or a check
+	MovesCpuPercent  uint32                 `protobuf:"varint,6,opt,name=moves_cpu_percent,json=movesCpuPercent,proto3" json:"moves_cpu_percent,omitempty"`  // the part of cpu_percent that snapshots have taken, estimated
+	Millicores       uint32                 `protobuf:"varint,7,opt,name=millicores,proto3" json:"millicores,omitempty"`                                     // that the node may use; 0: not reported
+	NetworkKilobytes uint32                 `protobuf:"varint,8,opt,name=network_kilobytes,json=networkKilobytes,proto3" json:"network_kilobytes,omitempty"` // a second, in the busier direction of the node's link; 0: not reported
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Delays) Reset() {
@@ -111,6 +112,13 @@ func (x *Delays) GetMovesCpuPercent() uint32 {
 func (x *Delays) GetMillicores() uint32 {
 	if x != nil {
 		return x.Millicores
+	}
+	return 0
+}
+
+func (x *Delays) GetNetworkKilobytes() uint32 {
+	if x != nil {
+		return x.NetworkKilobytes
 	}
 	return 0
 }
@@ -583,7 +591,7 @@ var File_kring_v1_sideline_proto protoreflect.FileDescriptor
 
 const file_kring_v1_sideline_proto_rawDesc = "" +
 	"\n" +
-	"\x17kring/v1/sideline.proto\x12\bkring.v1\"\xb7\x03\n" +
+	"\x17kring/v1/sideline.proto\x12\bkring.v1\"\xe4\x03\n" +
 	"\x06Delays\x12+\n" +
 	"\x05peers\x18\x01 \x03(\v2\x15.kring.v1.Delays.PeerR\x05peers\x12\x1f\n" +
 	"\vsync_micros\x18\x02 \x01(\rR\n" +
@@ -595,7 +603,8 @@ const file_kring_v1_sideline_proto_rawDesc = "" +
 	"\x11moves_cpu_percent\x18\x06 \x01(\rR\x0fmovesCpuPercent\x12\x1e\n" +
 	"\n" +
 	"millicores\x18\a \x01(\rR\n" +
-	"millicores\x1a\xb6\x01\n" +
+	"millicores\x12+\n" +
+	"\x11network_kilobytes\x18\b \x01(\rR\x10networkKilobytes\x1a\xb6\x01\n" +
 	"\x04Peer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +

@@ -1,4 +1,4 @@
-package near
+package flow
 
 import (
 	"context"
@@ -54,7 +54,7 @@ func TestCountingKeepsTheUserTimeout(t *testing.T) {
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	})
 	require.Positive(t, bare)
-	var received atomic.Uint64
-	require.Equal(t, bare, userTimeout(t, CountingDialer(&received)))
-	require.Positive(t, received.Load())
+	var meter Meter
+	require.Equal(t, bare, userTimeout(t, meter.Count(TCP())))
+	require.Positive(t, meter.Received.Load())
 }

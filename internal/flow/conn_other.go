@@ -1,6 +1,6 @@
 //go:build !linux
 
-package near
+package flow
 
 import "syscall"
 

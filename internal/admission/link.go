@@ -1,0 +1,91 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/internal/flow"
+)
+
+const (
+	// A Link has in flight what it delivers within linkHorizon and two transfers without a queue, plus linkLeast. Two
+	// transfers keep each hop of a write busy, and the horizon covers pauses of disks and processors.
+	linkHorizon = 250 * time.Millisecond
+	linkLeast   = 1 << 20
+	// linkStall is the least time without progress after which a transfer stops counting. It then waits for a lock or
+	// a failover, and must not keep others out.
+	linkStall = time.Second
+)
+
+// Link shares one direction of a network link between large transfers. If all began at once, all would be late. It is
+// safe for concurrent use.
+type Link struct {
+	queues
+	window  flow.Window
+	fastest time.Duration // of a transfer, since the last one that had the link to itself
+	latency time.Duration // of the slower recent transfers
+}
+
+// NewLink returns a Link that knows nothing about its bandwidth.
+func NewLink() *Link {
+	l := &Link{window: flow.Window{Least: linkLeast, Span: linkHorizon}}
+	l.init(l)
+	return l
+}
+
+// Limit returns how many bytes may be in flight.
+func (l *Link) Limit() int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.window.Limit(l.now())
+}
+
+// Carry calls transfer when the link has room. r.Cost is the bytes to expect, and transfer returns those that have
+// crossed. r needs a Deadline: Carry refuses it once it has less time left than recent transfers have taken. meter is
+// that of the transfer's connection.
+func (l *Link) Carry(ctx context.Context, r Request, meter *flow.Meter, transfer func() (bytes int)) error {
+	timeout := time.Until(r.Deadline)
+	l.mu.Lock()
+	stall := max(2*l.latency, linkStall)
+	r.Deadline = r.Deadline.Add(-min(l.latency, timeout*3/4))
+	l.mu.Unlock()
+	ticket, err := l.Enter(ctx, r)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return ErrLate
+	}
+	if err != nil {
+		return err
+	}
+	leave := sync.OnceFunc(ticket.Leave)
+	defer leave()
+	defer meter.Watch(stall, leave).Stop()
+
+	l.mu.Lock()
+	began, alone := l.window.Send(l.now(), 0), l.window.InFlight() == r.Cost
+	l.mu.Unlock()
+	bytes := transfer()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := l.now()
+	took := now - began.At
+	l.latency = max(took, (3*l.latency+took)/4)
+	if 2*bytes >= r.Cost && (alone || took <= cmp.Or(l.fastest, took)) {
+		l.fastest, l.window.Span = took, linkHorizon+max(min(2*took, timeout/2-linkHorizon), 0)
+	}
+	l.window.Delivered(now, began, bytes)
+	return nil
+}
+
+func (l *Link) fits(int, int) bool { return l.window.Room(l.now()) >= 0 }
+
+func (l *Link) take(t Ticket) Ticket {
+	l.window.Send(l.now(), t.cost)
+	return t
+}
+
+func (l *Link) give(_ time.Duration, t Ticket, _ bool) { l.window.Release(t.cost) }
+
+func (*Link) advance(time.Duration, bool) {}

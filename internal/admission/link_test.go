@@ -1,0 +1,62 @@
+package admission
+
+import (
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/kringdb/kring/internal/flow"
+)
+
+// TestLinkIsFullAndInTime lets 64 callers with a timeout of 5 s transfer values of 1 MiB.
+func TestLinkIsFullAndInTime(t *testing.T) {
+	const ms, lasts = time.Millisecond, 30 * time.Second
+	for _, c := range []struct{ each, distance time.Duration }{{400 * ms, ms}, {80 * ms, ms}, {8 * ms, 300 * ms}} {
+		synctest.Test(t, func(t *testing.T) {
+			link, wire, end := NewLink(), make(chan struct{}, 1), time.Now().Add(lasts)
+			var meter flow.Meter
+			var callers sync.WaitGroup
+			var carried atomic.Int64
+			for range 64 {
+				callers.Go(func() {
+					for time.Now().Before(end) {
+						r := Request{Cost: 1 << 20, Deadline: time.Now().Add(5 * time.Second)}
+						refusal := link.Carry(t.Context(), r, &meter, func() int {
+							wire <- struct{}{}
+							<-time.After(c.each)
+							meter.Received.Add(1 << 20)
+							<-wire
+							<-time.After(c.distance)
+							assert.Positive(t, time.Until(r.Deadline), "%+v: the link has carried a value in vain", c)
+							carried.Add(1)
+							return r.Cost
+						})
+						if refusal != nil {
+							<-time.After(time.Second)
+						}
+					}
+				})
+			}
+			callers.Wait()
+			assert.Greater(t, time.Duration(carried.Load())*c.each, lasts*8/10, "%+v", c)
+			<-time.After(time.Minute) // the queue's timer ends
+		})
+	}
+}
+
+func TestStalledTransferKeepsNoOtherOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link, began := NewLink(), time.Now()
+		r := Request{Cost: 16 << 20, Deadline: began.Add(time.Minute)}
+		assert.NoError(t, link.Carry(t.Context(), r, new(flow.Meter), func() int {
+			assert.NoError(t, link.Carry(t.Context(), r, new(flow.Meter), func() int { return r.Cost }))
+			return 0
+		}))
+		assert.Equal(t, linkStall, time.Since(began))
+		assert.Zero(t, link.window.InFlight())
+	})
+}

@@ -1,0 +1,45 @@
+package flow
+
+import (
+	"context"
+	"net"
+
+	"github.com/kringdb/kring/internal/system"
+)
+
+// Dialer opens connections for gRPC.
+type Dialer = func(ctx context.Context, address string) (net.Conn, error)
+
+// TCP returns a dialer for Meter.Count that sets the socket options that gRPC would set.
+func TCP() Dialer {
+	dial := system.Dialer(&net.Dialer{Control: setUserTimeout})
+	return func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }
+}
+
+// Count returns a dialer whose connections m counts.
+func (m *Meter) Count(dial Dialer) Dialer {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		conn, err := dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		return countingConn{conn, m}, nil
+	}
+}
+
+type countingConn struct {
+	net.Conn
+	meter *Meter
+}
+
+func (c countingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.meter.Received.Add(uint64(n))
+	return n, err
+}
+
+func (c countingConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	c.meter.Sent.Add(uint64(n))
+	return n, err
+}

@@ -1,0 +1,67 @@
+// Package flow has the two rules for bytes on a network link, whose bandwidth Kring never knows in advance:
+//
+//   - Bytes in flight follow what the link delivers (Window).
+//   - A peer whose bytes arrive has not failed (Meter).
+//
+// docs/internals/links.md explains where they apply.
+package flow
+
+import "time"
+
+// memory is how long a measured limit counts. Links are shared, so an older one says little.
+const memory = time.Second
+
+// Window limits the bytes in flight to what a link delivers within a span of time, plus a least amount. The limit
+// doubles with each round trip until a queue forms. Times count from any fixed moment. The caller serializes the calls.
+type Window struct {
+	Least int
+	Span  time.Duration // must exceed the round trip, or the link stays idle
+
+	inFlight  int
+	delivered int64
+	measured  int           // the limit, without Least
+	expires   time.Duration // of measured
+}
+
+// Mark is the state of a Window at the time when some bytes left.
+type Mark struct {
+	At        time.Duration
+	delivered int64
+}
+
+// Limit returns how many bytes may be in flight.
+func (w *Window) Limit(now time.Duration) int {
+	if now >= w.expires {
+		return w.Least
+	}
+	return w.Least + w.measured
+}
+
+// InFlight returns the bytes that Send has counted, and Release has not.
+func (w *Window) InFlight() int { return w.inFlight }
+
+// Room returns how many more bytes may leave. It is negative if a large value has exceeded the limit.
+func (w *Window) Room(now time.Duration) int { return w.Limit(now) - w.inFlight }
+
+// Send counts bytes as in flight.
+func (w *Window) Send(now time.Duration, bytes int) Mark {
+	w.inFlight += bytes
+	return Mark{now, w.delivered}
+}
+
+// Release ends the flight of bytes, whether or not they have arrived.
+func (w *Window) Release(bytes int) { w.inFlight -= bytes }
+
+// Delivered measures the link by bytes that have arrived, and by all others that have arrived since those left. A quick
+// arrival does not lower the limit, because the sender may just have had little to send.
+func (w *Window) Delivered(now time.Duration, left Mark, bytes int) {
+	if bytes == 0 {
+		return
+	}
+	w.delivered += int64(bytes)
+	took := max(now-left.At, w.Span/2)
+	measured := int(float64(w.delivered-left.delivered) * float64(w.Span) / float64(took))
+	if took > w.Span || measured >= w.measured || now >= w.expires-memory/2 {
+		w.measured, w.expires = measured, now+memory+w.Span
+	}
+}

@@ -1,0 +1,168 @@
+// Package transit carries the protocol's frames over one stream, so that bulk data delays neither acknowledgements nor
+// small writes. The receiver confirms frames with receipts, and the sender keeps only as much in flight as the link
+// delivers in a moment. What is larger travels in pieces, between which other frames pass.
+package transit
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kringdb/kring/internal/flow"
+	"github.com/kringdb/kring/node/replica"
+)
+
+const (
+	// horizon is about how long a frame waits behind others, beyond two round trips.
+	horizon = 50 * time.Millisecond
+	// step is the least amount that is worth a piece or a receipt. The least window has two steps.
+	step = 16 << 10
+	// longestPiece bounds a piece and a whole append, so that a link that suddenly slows down still shows progress.
+	longestPiece = 384 << 10
+	// An idle link measures its round trip every probeEvery. A full one empties its queue for that after drainAfter.
+	probeEvery = 2 * time.Second
+	drainAfter = 10 * time.Second
+)
+
+// lane is the window for one kind of data.
+type lane struct {
+	flow.Window
+	unasked int // bytes since the last request for a receipt
+}
+
+// portion is how much one frame carries, and how much one receipt covers.
+func (l *lane) portion(now time.Duration) int { return max(l.Limit(now)/4, step) }
+
+// batch is the frames that one receipt will confirm.
+type batch struct {
+	through uint64       // the number of its last frame
+	oldest  replica.Time // when its oldest data was collected; 0: it has none
+	bytes   [2]int       // by lane
+	marks   [2]flow.Mark
+	probe   bool // next to nothing was in flight, so the receipt shows the round trip
+}
+
+const small, bulk = 0, 1
+
+// Sender is the state of one stream. It is safe for concurrent use.
+type Sender struct {
+	mu         sync.Mutex
+	lanes      [2]lane
+	frames     uint64       // sent
+	oldest     replica.Time // of the next batch
+	unfinished replica.Time // when the frame in pieces was collected; 0: none
+	pending    []batch
+	full       bool // data waits for a receipt
+	draining   bool
+	probed     time.Duration
+	confirmed  replica.Time // when the last receipt came
+}
+
+// NewSender returns the state of a new stream.
+func NewSender(now replica.Time, roundTrip time.Duration) *Sender {
+	s := new(Sender)
+	s.lanes[small].Least, s.lanes[bulk].Least = 4*step, 2*step
+	s.setRoundTrip(time.Duration(now), roundTrip)
+	return s
+}
+
+func (s *Sender) setRoundTrip(now, roundTrip time.Duration) {
+	s.probed, s.draining = now, false
+	for i := range s.lanes {
+		s.lanes[i].Span = horizon + 2*roundTrip
+	}
+}
+
+// Room returns how many bytes of small and of bulk data the next frame may have. An append or a message above whole
+// must travel in pieces.
+func (s *Sender) Room(at replica.Time) (smallBytes, bulkBytes, whole int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Duration(at)
+	var room [2]int
+	for i := range s.lanes {
+		if l := &s.lanes[i]; l.Room(now) > 0 && !s.draining {
+			room[i] = min(max(l.Room(now), step), l.portion(now), longestPiece)
+		}
+	}
+	return room[small], room[bulk], min(max(s.lanes[bulk].Limit(now), room[small]+2*step), longestPiece)
+}
+
+// Frame describes the next frame of the stream.
+type Frame struct {
+	Small, Bulk int          // bytes
+	Collected   replica.Time // of its data
+	Unfinished  replica.Time // when the frame whose pieces are left was collected; 0: none
+	Empty       bool         // it is sent only if it asks for a receipt
+	Full        bool         // more data waits for room
+	Overdue     bool         // an answer of the peer is late, so a receipt must show whether frames arrive
+}
+
+// Send counts a frame, and reports whether it must ask for a receipt.
+func (s *Sender) Send(at replica.Time, f Frame) (ask bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Duration(at)
+	if f.Small+f.Bulk > 0 {
+		s.oldest = earlier(s.oldest, f.Collected)
+	}
+	s.full, s.unfinished = f.Full, f.Unfinished
+	b, inFlight := batch{through: s.frames + 1, oldest: s.oldest}, 0
+	for i, bytes := range [...]int{f.Small, f.Bulk} {
+		l := &s.lanes[i]
+		l.unasked += bytes
+		b.bytes[i], b.marks[i] = l.unasked, l.Send(now, bytes)
+		inFlight += l.InFlight()
+		shut := l.Room(now) <= 0
+		s.draining = s.draining || shut && now-s.probed > drainAfter
+		ask = ask || l.unasked >= l.portion(now) || l.unasked > 0 && shut
+	}
+	b.probe = inFlight < step
+	probes := len(s.pending) == 0 && (s.draining || !f.Empty && now-s.probed > probeEvery && b.probe)
+	ask = ask || f.Overdue || probes
+	if ask {
+		s.pending = append(s.pending, b)
+		s.oldest, s.lanes[small].unasked, s.lanes[bulk].unasked = 0, 0, 0
+	}
+	if ask || !f.Empty {
+		s.frames++
+	}
+	return ask
+}
+
+// Confirm takes the receipt for so many frames.
+func (s *Sender) Confirm(at replica.Time, frames uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.confirmed = at
+	now, n := time.Duration(at), 0
+	for ; n < len(s.pending) && s.pending[n].through <= frames; n++ {
+		b := &s.pending[n]
+		if took := now - b.marks[small].At; b.probe || horizon+2*took <= s.lanes[small].Span {
+			s.setRoundTrip(now, took)
+		}
+		for i := range s.lanes {
+			s.lanes[i].Release(b.bytes[i])
+			s.lanes[i].Delivered(now, b.marks[i], b.bytes[i])
+		}
+	}
+	s.pending = slices.Delete(s.pending, 0, n)
+}
+
+// Progress returns when the oldest data that is still on its way was collected, or 0, and when the last receipt came.
+func (s *Sender) Progress() (oldest, confirmed replica.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	oldest = s.unfinished
+	for i := range s.pending {
+		oldest = earlier(oldest, s.pending[i].oldest)
+	}
+	if s.full {
+		oldest = cmp.Or(oldest, s.confirmed)
+	}
+	return oldest, s.confirmed
+}
+
+// earlier returns the earlier of two times, of which 0 means none.
+func earlier(a, b replica.Time) replica.Time { return min(cmp.Or(a, b), cmp.Or(b, a)) }

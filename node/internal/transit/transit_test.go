@@ -1,0 +1,82 @@
+package transit
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/node/replica"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// saturate sends bulk data for a minute. For the second half, it returns the used part of the link, and its longest queue.
+func saturate(s *Sender, rate float64, roundTrip time.Duration) (used float64, queue time.Duration) {
+	type receipt struct {
+		at     time.Duration
+		frames uint64
+	}
+	var receipts []receipt
+	for now, free := time.Duration(1), time.Duration(0); now < time.Minute; {
+		_, bytes, _ := s.Room(replica.Time(now))
+		ask := s.Send(replica.Time(now), Frame{Bulk: bytes, Collected: replica.Time(now), Empty: bytes == 0, Full: true})
+		free = max(free, now) + time.Duration(float64(bytes)/rate*1e9)
+		if now > time.Minute/2 {
+			used, queue = used+float64(bytes)/rate/30, max(queue, free-now)
+		}
+		if ask {
+			receipts = append(receipts, receipt{free + roundTrip, s.frames})
+		} else if bytes == 0 {
+			now = receipts[0].at
+			s.Confirm(replica.Time(now), receipts[0].frames)
+			receipts = receipts[1:]
+		}
+	}
+	return used, queue
+}
+
+func TestSenderFillsEachLinkWithAShortQueue(t *testing.T) {
+	for _, rate := range []float64{250e3, 2.5e6, 125e6} {
+		for _, roundTrip := range []time.Duration{200 * time.Microsecond, 20 * time.Millisecond, 150 * time.Millisecond} {
+			for _, atFirst := range []time.Duration{roundTrip, 0, time.Second} { // the path may have changed
+				used, queue := saturate(NewSender(0, atFirst), rate, roundTrip)
+				assert.Greater(t, used, 0.85, "%v %v %v", rate, roundTrip, atFirst)
+				assert.Less(t, queue, 2*horizon+3*roundTrip+time.Duration(5*step/rate*1e9), "%v %v %v", rate, roundTrip, atFirst)
+			}
+		}
+	}
+}
+
+func TestProgressEndsWithTheReceipt(t *testing.T) {
+	s := NewSender(0, time.Millisecond)
+	require.False(t, s.Send(5, Frame{Small: 100, Collected: 5}), "small frames share a receipt")
+	require.True(t, s.Send(6, Frame{Bulk: step, Collected: 6}))
+	for frames, want := range []replica.Time{5, 5, 0} {
+		s.Confirm(7, uint64(frames))
+		oldest, _ := s.Progress()
+		require.Equal(t, want, oldest)
+	}
+}
+
+// FuzzJoin cuts a frame in two. If the first piece names a wrong size, the frame must be refused.
+func FuzzJoin(f *testing.F) {
+	for _, wrong := range []uint32{0, 1, 1 << 31, 1<<32 - 1} {
+		f.Add([]byte("an entry"), uint(3), wrong)
+	}
+	f.Fuzz(func(t *testing.T, entry []byte, cut uint, wrong uint32) {
+		encoded, err := (&kringv1.PeerFrame{Appends: []*kringv1.Append{{Entries: [][]byte{entry}}}}).MarshalVT()
+		require.NoError(t, err)
+		cut = 1 + cut%uint(len(encoded)-1)
+		var r Receiver
+		whole, err := r.Join(&kringv1.PeerFrame{Piece: encoded[:cut], BytesAfterPiece: uint32(len(encoded[cut:])) + wrong})
+		if err == nil {
+			require.Nil(t, whole)
+			whole, err = r.Join(&kringv1.PeerFrame{Piece: encoded[cut:]})
+		}
+		require.Equal(t, wrong != 0, err != nil, err)
+		if err == nil {
+			require.Equal(t, string(entry), string(whole.Appends[0].Entries[0]))
+		}
+	})
+}

@@ -1,0 +1,91 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/txn"
+)
+
+func (r *rig) putSize(token string, size int, timeout time.Duration) {
+	r.nodes[0].core.Step(r.now, &Propose{
+		Token: token, Epoch: 1, Deadline: r.now.add(timeout),
+		Entry: &entry.Entry{Op: entry.OpPut, Key: []byte(token), Value: make([]byte, size)},
+	})
+}
+
+// transit tells n1 about its links to both followers.
+func (r *rig) transit(oldest, moved Time) {
+	for _, n := range r.nodes[1:] {
+		r.nodes[0].core.Step(r.now, &Transit{Peer: n.replica, Oldest: oldest, Moved: moved})
+	}
+}
+
+func TestEntryOnItsWayIsNeitherRepeatedNorBlamedOnTheDisk(t *testing.T) {
+	r := opened(t)
+	r.nodes[2].unsynced = true
+	r.putSize("a", bulkBytes, time.Minute)
+	r.settle()
+	r.transit(r.now, 0)
+	r.pass(10 * time.Second)
+	require.Empty(t, r.nodes[0].changes)
+	require.False(t, r.nodes[0].core.partitions[0].members[1].repeated)
+
+	r.transit(0, 0) // it has arrived
+	r.pass(700 * time.Millisecond)
+	r.transit(r.now.add(-time.Second), 0) // its repetition excuses nothing
+	r.pass(500 * time.Millisecond)
+	require.Equal(t, "n3 syncs nothing", r.nodes[0].changes[0].Reason)
+}
+
+func TestProgressExcusesSilenceForALimitedTime(t *testing.T) {
+	for progress, want := range map[time.Duration]time.Duration{0: 0, 2 * time.Second: 2 * time.Second, time.Hour: longestQueue} {
+		r := opened(t)
+		began := r.now
+		for r.cut["n3→n1"] = true; len(r.nodes[0].changes) == 0 && r.now < began.add(time.Minute); r.pass(tickEvery) {
+			r.transit(0, min(r.now, began.add(progress)))
+		}
+		require.InDelta(t, want+750*time.Millisecond, time.Duration(r.now-began), float64(300*time.Millisecond))
+	}
+}
+
+func TestFullLinkHoldsAndThenRefusesLargeWrites(t *testing.T) {
+	r := opened(t)
+	r.room = &Room{Small: 1}
+	r.putSize("small", 100, time.Minute)
+	r.putSize("large", bulkBytes, time.Minute)
+	r.transit(r.now, 0)
+	r.pass(3 * time.Second)
+	require.Equal(t, "small: ok version 2", r.told(0))
+
+	r.putSize("hasty", bulkBytes, 5*time.Second)
+	r.putSize("patient", bulkBytes, time.Minute)
+	r.putSize("tiny", 1, 5*time.Second)
+	r.settle()
+	require.Equal(t, "hasty: busy", r.told(0))
+	r.room.Bulk = 1
+	r.pass(time.Second)
+	require.Equal(t, "large: ok version 3; patient: ok version 4; tiny: ok version 5", r.told(0))
+	require.Empty(t, r.nodes[0].changes)
+}
+
+func TestMessagesPassALargeOneOfAnotherTransaction(t *testing.T) {
+	large := &txn.Message{Kind: txn.Vote, Run: entry.RunID{Number: 1}, States: []entry.State{{Value: make([]byte, bulkBytes)}}}
+	same, other := &txn.Message{Kind: txn.Ask, Run: large.Run}, &txn.Message{Kind: txn.Ask, Run: entry.RunID{Number: 2}}
+	var q peer
+	for _, m := range []*txn.Message{large, large, same, other} {
+		q.messages.push(m)
+		q.messageBytes += m.Bytes()
+	}
+	collect := func(room Room) []*txn.Message {
+		var f Frame
+		q.collectMessages(&f, 1<<20, &rooms{Room: &room})
+		return f.Messages
+	}
+	require.Equal(t, []*txn.Message{other}, collect(Room{Small: 1000}))
+	require.Equal(t, []*txn.Message{large, same}, collect(Room{Small: 1000, Bulk: 1 << 20}), "the repetition is dropped")
+	require.Zero(t, q.messageBytes)
+}

@@ -1,0 +1,81 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/flow"
+	"github.com/kringdb/kring/internal/wording"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+// Bulk data has its own connection to each node, so that small requests do not wait in its sockets. All those
+// connections share the client's link, so one window for each direction admits the transfers to all nodes.
+
+// links has these windows.
+type links struct{ up, down *admission.Link }
+
+// connection is a connection to a member. It opens at its first call.
+type connection struct {
+	*grpc.ClientConn
+	meter *flow.Meter
+}
+
+// newConnection returns a connection, which is direct if relay is nil. If extra has a dialer, the meter of a direct
+// connection shows no progress.
+func newConnection(address string, relay flow.Dialer, extra []grpc.DialOption) (connection, error) {
+	meter := new(flow.Meter)
+	options := slices.Concat([]grpc.DialOption{grpc.WithContextDialer(meter.Count(flow.TCP()))}, extra)
+	if relay != nil {
+		options = append(options, grpc.WithContextDialer(meter.Count(relay)))
+	}
+	conn, err := dial(address, options)
+	return connection{conn, meter}, err
+}
+
+// carry runs a transfer on the connection for bulk data, in its turn. Each node has its own turns, so that one that is
+// slow does not fill the window.
+func (n *node) carry(ctx context.Context, link *admission.Link, r admission.Request, transfer func() int) *kverr.Error {
+	caller := admission.CallerOf(ctx)
+	r.Client, r.Patient = caller.Client+"\x00"+string(n.id), r.Patient || caller.Patient
+	switch err := link.Carry(ctx, r, n.bulk.meter, transfer); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return contextError(ctx)
+	}
+	return kverr.Retry(kverr.Busy, time.Second, "too many large values wait for the network or for node "+string(n.id)+
+		": the request was not sent; send fewer at once, or allow more time")
+}
+
+// doLarge sends w on the stream for large values. bytes is the size to expect of it or of its answer.
+func (n *node) doLarge(ctx context.Context, q *call, w *waiter, bytes int) *kverr.Error {
+	r := admission.Request{Cost: bytes, Deadline: w.deadline, Resumes: w.reserved}
+	r.Patient = q.doubt || q.bulk
+	if w.request.Near { // its deadline moves up to this limit while the node's data arrives
+		r.Deadline = w.progress.Limit
+		w.progress.Begin(&n.bulk.meter.Received)
+	}
+	link := n.links.up
+	if q.returnsValues() {
+		link = n.links.down
+	}
+	return n.carry(ctx, link, r, func() int {
+		n.do(ctx, w, true)
+		switch {
+		case w.err != nil && w.err.Code == kverr.Deadline && bytes >= n.limits.largeValue:
+			explained := *w.err
+			explained.Message += fmt.Sprintf("; %s may need longer on this network: allow more time", wording.Size(uint64(bytes)))
+			w.err = &explained
+			return 0
+		case w.err != nil || kverr.Retryable(w.response.GetCode()):
+			return 0
+		}
+		return w.bytes + bytesOfValues(w.response)
+	})
+}
