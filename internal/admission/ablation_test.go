@@ -24,40 +24,40 @@ func TestAblations(t *testing.T) {
 		cases = append(cases, ablation.Case{Factor: factor, Off: off, Load: load})
 	}
 	add("costBytes", ablation.Set(&costBytes, math.MaxInt), latencyBeside(64, 256<<10))
-	add("leastInside", ablation.Set(&leastInside, 1), waitBehindOneLargeRequest)
-	add("mostPerFree", ablation.Set(&mostPerFree, 1<<30), refusalsOfASecondClient)
-	add("leastBacklog", ablation.Set(&leastBacklog, 1), backlogAfter(20, 200*ms, 0))
-	add("initialLimit", ablation.Set(&initialLimit, leastLimit), burstAtADistance)
-	add("leastLimit", ablation.Set(&leastLimit, 1), latencyDuringALag)
-	add("leastTarget", ablation.Set(&leastTarget, mostTarget), latencyBeside(1000, 0))
+	add("minInFlight", ablation.Set(&minInFlight, 1), waitBehindOneLargeRequest)
+	add("maxPerFree", ablation.Set(&maxPerFree, 1<<30), refusalsOfASecondClient)
+	add("minBacklog", ablation.Set(&minBacklog, 1), backlogAfter(20, 200*ms, 0))
+	add("initialLimit", ablation.Set(&initialLimit, minLimit), burstAtADistance)
+	add("minLimit", ablation.Set(&minLimit, 1), latencyDuringALag)
+	add("minTarget", ablation.Set(&minTarget, maxTarget), latencyBeside(1000, 0))
 	add("fastestOf", ablation.Set(&fastestOf, 2), backlogOfStuckKeys)
-	add("leastRound", ablation.Set(&leastRound, 0), backlogAfter(1000, 50*ms, 0))
+	add("minRound", ablation.Set(&minRound, 0), backlogAfter(1000, 50*ms, 0))
 	add("quietRound", ablation.Set(&quietRound, never), backlogAfter(1000, 200*ms, 2*time.Second))
-	add("leastStep", ablation.Set(&leastStep, 1), latencyOfASlowCluster(85*ms))
-	add("mostStep", ablation.Set(&mostStep, 1000), latencyWhenACacheEnds)
+	add("minStep", ablation.Set(&minStep, 1), latencyOfASlowCluster(85*ms))
+	add("maxStep", ablation.Set(&maxStep, 1000), latencyWhenACacheEnds)
 	add("slowMargin", ablation.Set(&slowMargin, 1), latencyOfASlowCluster(200*ms))
 	add("stuckAfter", ablation.Set(&stuckAfter, 1000), latencyBesideStuckKeys)
-	add("leastLag", ablation.Set(&leastLag, 0), burstAfterALag(5*ms, 0))
+	add("minLag", ablation.Set(&minLag, 0), burstAfterALag(5*ms, 0))
 	add("lagLasts", ablation.Set(&lagLasts, never), burstAfterALag(time.Second, 500*ms))
 	add("lagCut", ablation.Set(&lagCut, 1), latencyBesideALag)
 	add("tickEvery", ablation.Set(&tickEvery, time.Second), timeoutsInAFlood)
 	add("shortWait", ablation.Set(&shortWait, 0), refusalsAfterCallersLeave(20, 60*ms, 0))
 	add("answerTime", ablation.Set(&answerTime, never), failuresOfABurst(200, 1800, 10*time.Second))
 	add("answerShare", ablation.Set(&answerShare, 1), failuresOfABurst(1000, 250, 400*ms))
-	add("leastInVain", ablation.Set(&leastInVain, 1), refusalsAfterCallersLeave(1, 200*ms, 0))
+	add("minTimeouts", ablation.Set(&minTimeouts, 1), refusalsAfterCallersLeave(1, 200*ms, 0))
 	add("queuedShare", ablation.Set(&queuedShare, 0), floodsOfStuckKeys)
 	add("hastyRatio", ablation.Set(&hastyRatio, 1000), refusalsAfterCallersLeave(20, 200*ms, time.Second))
 	add("scouts", ablation.Set(&scouts, 0), timeoutsInAFlood)
 	add("scoutsStay", ablation.Set(&scoutsStay, never), slowestOfALoop(7*time.Second))
 	add("growthLasts", ablation.Set(&growthLasts, math.MaxInt), slowestOfALoop(0))
-	add("standShare", ablation.Set(&standShare, 1), latencyInAFlood(500, time.Second))
-	add("longestStand", ablation.Set(&longestStand, never), latencyInAFlood(100, time.Hour))
-	add("standFalls", ablation.Set(&standFalls, 1), standLostToStragglers)
-	add("paceTicks", ablation.Set(&paceTicks, 1), lateRefusals(200*ms))
+	add("delayShare", ablation.Set(&delayShare, 1), latencyInAFlood(500, time.Second))
+	add("maxFloodDelay", ablation.Set(&maxFloodDelay, never), latencyInAFlood(100, time.Hour))
+	add("delayDecay", ablation.Set(&delayDecay, 1), standLostToStragglers)
+	add("rateTicks", ablation.Set(&rateTicks, 1), lateRefusals(200*ms))
 	add("queueMargin", ablation.Set(&queueMargin, 1), lateRefusals(0))
 	add("floodLasts", ablation.Set(&floodLasts, 0), timeoutsInWaves)
 	add("pauseShare", ablation.Set(&pauseShare, 0), refusalsOfEagerCallers)
-	add("longestPause", ablation.Set(&longestPause, never), pauseOfPatientCallers)
+	add("maxPause", ablation.Set(&maxPause, never), pauseOfPatientCallers)
 	ablation.Run(t, "factors.go", cases)
 }
 
@@ -115,7 +115,7 @@ func latencyBeside(callers, size int) func(*testing.T) float64 {
 
 func waitBehindOneLargeRequest(t *testing.T) float64 {
 	g, began := NewGate(), time.Now()
-	for _, cost := range []int{mostLimit, 1} {
+	for _, cost := range []int{maxLimit, 1} {
 		_, err := g.Enter(t.Context(), Request{Cost: cost})
 		require.NoError(t, err)
 	}
@@ -261,16 +261,16 @@ func floodsOfStuckKeys(t *testing.T) float64 {
 		for i := range tickets {
 			tickets[i].Leave()
 		}
-		return c.stand().Seconds()
+		return c.maxQueueDelay().Seconds()
 	})
 }
 
-// stand returns how long the queue of the client without a name may stand; 0: it does not flood.
-func (c *cluster) stand() time.Duration {
+// maxQueueDelay returns that of the client without a name; 0: it does not flood.
+func (c *cluster) maxQueueDelay() time.Duration {
 	c.gate.mu.Lock()
 	defer c.gate.mu.Unlock()
 	if client := c.gate.clients[Caller{}]; client != nil {
-		return client.stand
+		return client.maxQueueDelay
 	}
 	return 0
 }
@@ -283,7 +283,7 @@ func slowestOfALoop(ramp time.Duration) func(*testing.T) float64 {
 
 func latencyInAFlood(capacity int, patience time.Duration) func(*testing.T) float64 {
 	return func(*testing.T) float64 {
-		got := newCluster(capacity).open(Caller{}, 2*capacity, 3*time.Second+3*min(patience, longestWait), patience).latencies
+		got := newCluster(capacity).open(Caller{}, 2*capacity, 3*time.Second+3*min(patience, maxWait), patience).latencies
 		return got[len(got)-1].Seconds()
 	}
 }
@@ -292,9 +292,9 @@ func standLostToStragglers(*testing.T) float64 {
 	c := newCluster(500)
 	return during(func() { c.open(Caller{}, 1500, 4*time.Second, time.Second) }, func() float64 {
 		<-time.After(2 * time.Second)
-		before := c.stand()
+		before := c.maxQueueDelay()
 		c.open(Caller{}, 50, time.Second, 150*ms)
-		return (before - c.stand()).Seconds()
+		return (before - c.maxQueueDelay()).Seconds()
 	})
 }
 

@@ -19,7 +19,7 @@ type Backlog struct {
 
 // Observe notes an answered request. ahead is how many others were in progress when it arrived.
 func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
-	if ahead < leastBacklog {
+	if ahead < minBacklog {
 		return
 	}
 	b.mu.Lock()
@@ -28,7 +28,7 @@ func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
 		b.began, b.samples = now, nil
 	}
 	b.samples = append(b.samples, took/time.Duration(ahead))
-	if now-b.began >= leastRound {
+	if now-b.began >= minRound {
 		b.perRequest.Store(int64(baseLatency(b.samples)))
 		b.until.Store(int64(now + quietRound))
 		b.samples = nil
@@ -37,7 +37,7 @@ func (b *Backlog) Observe(now, took time.Duration, ahead int64) {
 
 // Wait returns how long a request behind so many others would take; 0: no queue stands.
 func (b *Backlog) Wait(now time.Duration, ahead int64) time.Duration {
-	if ahead < leastBacklog || int64(now) > b.until.Load() {
+	if ahead < minBacklog || int64(now) > b.until.Load() {
 		return 0
 	}
 	return time.Duration(b.perRequest.Load() * ahead)

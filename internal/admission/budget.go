@@ -16,12 +16,12 @@ type Budget struct {
 
 // NewBudget returns a budget of which one client gets seven eighths.
 func NewBudget(limit int64) *Budget {
-	return newBudget(limit, func(free int64) int64 { return mostPerFree * free })
+	return newBudget(limit, func(free int64) int64 { return maxPerFree * free })
 }
 
-// NewPlaces returns a budget for many things of one size, such as watches. The next client needs only a few, so one
+// NewSlots returns a budget for many things of one size, such as watches. The next client needs only a few, so one
 // client gets 31 of 32.
-func NewPlaces(limit int64) *Budget {
+func NewSlots(limit int64) *Budget {
 	return newBudget(limit, func(free int64) int64 { return 31 * (free + 1) })
 }
 

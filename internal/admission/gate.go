@@ -4,27 +4,27 @@ import "time"
 
 // Gate limits the work in progress, so that admitted requests are served quickly. It is safe for concurrent use.
 //
-// A request counts only during the lease in which it was admitted, and the next one. If it takes longer, it waits for
+// A request counts only during the window in which it was admitted, and the next one. If it takes longer, it waits for
 // something of its own, such as a failover or a lock, and must not keep other requests out.
 type Gate struct {
 	queues
-	limit  limit
-	lease  int64         // its number
-	leased time.Duration // when it began
-	inside int           // the cost in progress, of this lease and the one before
-	recent int           // the part of this lease
-	sample time.Duration // the last one of NoteLag
+	limit       limit
+	window      int64         // its number
+	windowStart time.Duration // when it began
+	inFlight    int           // the cost in progress, of this window and the one before
+	recent      int           // the part of this window
+	sample      time.Duration // the last one of NoteLag
 }
 
 // NewGate returns an open gate.
-func NewGate() *Gate { return newGate(leastLimit) }
+func NewGate() *Gate { return newGate(minLimit) }
 
 // NewNodeGate returns an open gate for the reads or the writes that go to one node. The two together always admit what the node
 // does not take for a backlog. A busy node works in batches, so it would serve fewer requests no faster.
-func NewNodeGate() *Gate { return newGate(int(leastBacklog / 2)) }
+func NewNodeGate() *Gate { return newGate(int(minBacklog / 2)) }
 
-func newGate(least int) *Gate {
-	g := &Gate{limit: limit{value: max(initialLimit, least), least: least, target: leastTarget, round: 1}}
+func newGate(floor int) *Gate {
+	g := &Gate{limit: limit{value: max(initialLimit, floor), floor: floor, target: minTarget, round: 1}}
 	g.init(g)
 	return g
 }
@@ -42,37 +42,37 @@ func (g *Gate) NoteLag(waited time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.lag, g.lagUntil, g.sample = min(g.sample, waited), 0, waited // a single request may have waited behind another one of its connection
-	if g.lag >= leastLag {
+	if g.lag >= minLag {
 		g.lagUntil = g.now() + lagLasts
 	}
 }
 
 func (g *Gate) fits(held, _ int) bool {
 	// A client without any request in progress does not wait for the long requests of a few others.
-	if others := len(g.clients) - 1; held == 0 && 0 < others && others < leastInside {
+	if others := len(g.clients) - 1; held == 0 && 0 < others && others < minInFlight {
 		return true
 	}
 	if g.lagUntil != 0 && g.now() < g.lagUntil {
-		return g.inside < max(g.limit.value/lagCut, leastLimit)
+		return g.inFlight < max(g.limit.value/lagCut, minLimit)
 	}
-	return g.inside < g.limit.value
+	return g.inFlight < g.limit.value
 }
 
 func (g *Gate) take(t Ticket) Ticket {
-	t.cost, t.lease = min(t.cost, g.limit.value/leastInside), g.lease
-	g.inside, g.recent = g.inside+t.cost, g.recent+t.cost
-	g.limit.peak = max(g.limit.peak, g.inside)
-	if t.waiter != nil && g.inside >= g.limit.value { // others do not show what the limit does
+	t.cost, t.window = min(t.cost, g.limit.value/minInFlight), g.window
+	g.inFlight, g.recent = g.inFlight+t.cost, g.recent+t.cost
+	g.limit.peak = max(g.limit.peak, g.inFlight)
+	if t.waiter != nil && g.inFlight >= g.limit.value { // others do not show what the limit does
 		t.waiter.round = g.limit.round
 	}
 	return t
 }
 
 func (g *Gate) give(now time.Duration, t Ticket, served bool) {
-	if t.lease >= g.lease-1 {
-		g.inside -= t.cost
+	if t.window >= g.window-1 {
+		g.inFlight -= t.cost
 	}
-	if t.lease == g.lease {
+	if t.window == g.window {
 		g.recent -= t.cost
 	}
 	if !served {
@@ -86,8 +86,8 @@ func (g *Gate) give(now time.Duration, t Ticket, served bool) {
 
 func (g *Gate) advance(now time.Duration, queued bool) {
 	g.limit.advance(now, queued)
-	if now-g.leased >= g.limit.patience() {
-		g.lease, g.leased = g.lease+1, now
-		g.inside, g.recent = g.recent, 0
+	if now-g.windowStart >= g.limit.stuckLatency() {
+		g.window, g.windowStart = g.window+1, now
+		g.inFlight, g.recent = g.recent, 0
 	}
 }

@@ -183,7 +183,7 @@ func TestBurstIsServed(t *testing.T) {
 			all.Go(func() { c.request(Caller{}, 10*time.Second, patient) })
 		}
 		<-time.After(time.Second)
-		for range 4 * leastInVain {
+		for range 4 * minTimeouts {
 			all.Go(func() { c.request(Caller{}, 200*time.Millisecond, hasty) })
 		}
 		all.Wait()
@@ -197,7 +197,7 @@ func TestCallersThatNeverLeaveAreRefused(t *testing.T) {
 		got := c.open(Caller{}, 400, time.Minute, time.Hour)
 		assert.Zero(t, got.unknown)
 		assert.Greater(t, len(got.latencies), 100*60*9/10)
-		assert.Less(t, got.latencies[len(got.latencies)-1], longestWait/3)
+		assert.Less(t, got.latencies[len(got.latencies)-1], maxWait/3)
 	})
 }
 
@@ -300,8 +300,8 @@ func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 		var first Ticket
 		var err error
 		start := time.Now()
-		for range leastInside {
-			first, err = g.Enter(t.Context(), Request{Cost: mostLimit})
+		for range minInFlight {
+			first, err = g.Enter(t.Context(), Request{Cost: maxLimit})
 			require.NoError(t, err)
 		}
 		require.Zero(t, time.Since(start), "large requests keep no others out")
@@ -323,7 +323,7 @@ func TestRequestsWithoutAChanceGetNoTurn(t *testing.T) {
 func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
 	virtual(t, "half full", func(t *testing.T) {
 		g := NewGate()
-		g.inside = initialLimit / 2
+		g.inFlight = initialLimit / 2
 		g.NoteLag(time.Second)
 		assert.True(t, g.fits(0, 1), "a single sample")
 		g.NoteLag(time.Second)
@@ -336,12 +336,12 @@ func TestLagMakesRequestsWaitAtTheGate(t *testing.T) {
 func TestTheWaitInASocketCounts(t *testing.T) {
 	virtual(t, "callers leave as they reach the gate", func(t *testing.T) {
 		g := NewGate()
-		g.inside = initialLimit
+		g.inFlight = initialLimit
 		g.NoteLag(time.Second)
 		g.NoteLag(time.Second)
 		left, cancel := context.WithCancel(t.Context())
 		cancel()
-		for range leastInVain {
+		for range minTimeouts {
 			assert.False(t, g.Floods())
 			_, err := g.Enter(left, Request{Cost: 1})
 			require.ErrorIs(t, err, context.Canceled)

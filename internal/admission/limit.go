@@ -20,7 +20,7 @@ func baseLatency(samples []time.Duration) time.Duration {
 //     more work in progress, so the target rises.
 type limit struct {
 	value  int
-	least  int // of value
+	floor  int // of value
 	target time.Duration
 	queued bool // requests have waited at the last look
 
@@ -39,13 +39,13 @@ type trial struct {
 	latency time.Duration
 }
 
-// patience returns the latency above which a request is stuck.
-func (l *limit) patience() time.Duration {
+// stuckLatency returns the latency above which a request is stuck.
+func (l *limit) stuckLatency() time.Duration {
 	return max(times(l.target, stuckAfter), times(l.anchor.latency, slowMargin))
 }
 
 func (l *limit) begin(now time.Duration, value int) {
-	l.value = min(max(value, l.least), mostLimit)
+	l.value = min(max(value, l.floor), maxLimit)
 	l.round, l.began, l.served, l.peak, l.samples = l.round+1, now, 0, 0, nil
 }
 
@@ -58,10 +58,10 @@ func (l *limit) advance(now time.Duration, queued bool) {
 	case !queued:
 	case !l.queued && n == 0:
 		l.begin(now, l.value)
-	case l.served == 0 && elapsed > l.patience(): // a saturated cluster answers something. The requests behind these may not be stuck
+	case l.served == 0 && elapsed > l.stuckLatency(): // a saturated cluster answers something. The requests behind these may not be stuck
 		l.anchor = trial{}
-		l.begin(now, times(l.value, mostStep))
-	case n > 0 && (elapsed >= leastRound && l.served >= l.value || elapsed >= l.patience()):
+		l.begin(now, times(l.value, maxStep))
+	case n > 0 && (elapsed >= minRound && l.served >= l.value || elapsed >= l.stuckLatency()):
 		l.begin(now, l.next(baseLatency(l.samples)))
 	}
 	l.queued = queued
@@ -69,9 +69,9 @@ func (l *limit) advance(now time.Duration, queued bool) {
 
 // rest keeps room for the present load, and forgets what an earlier load has shown.
 func (l *limit) rest(now time.Duration) {
-	value := max(min(l.value, times(l.peak, mostStep)), times(l.served, mostStep*float64(leastTarget)/float64(now-l.began)))
-	if value <= max(initialLimit, l.least) || now-l.began >= times(quietRound, mostStep) {
-		value, l.target = initialLimit, leastTarget
+	value := max(min(l.value, times(l.peak, maxStep)), times(l.served, maxStep*float64(minTarget)/float64(now-l.began)))
+	if value <= max(initialLimit, l.floor) || now-l.began >= times(quietRound, maxStep) {
+		value, l.target = initialLimit, minTarget
 	}
 	l.anchor = trial{}
 	l.begin(now, value)
@@ -83,16 +83,16 @@ func (l *limit) next(latency time.Duration) int {
 	switch {
 	case factor >= 1:
 		if anchor.value != 0 { // the cuts have helped
-			l.target, l.anchor = max(leastTarget, times(l.target, 1/leastStep)), trial{}
+			l.target, l.anchor = max(minTarget, times(l.target, 1/minStep)), trial{}
 		}
-		return times(l.value, min(max(factor, leastStep), mostStep))
-	case latency > times(anchor.latency, leastStep): // there is no anchor, or the cluster has changed since
+		return times(l.value, min(max(factor, minStep), maxStep))
+	case latency > times(anchor.latency, minStep): // there is no anchor, or the cluster has changed since
 		l.anchor = trial{l.value, latency}
-	case l.value == l.least || times(l.value, mostStep) <= anchor.value && times(latency, leastStep) >= anchor.latency:
-		l.target, l.anchor = min(times(latency, slowMargin), mostTarget), trial{}
+	case l.value == l.floor || times(l.value, maxStep) <= anchor.value && times(latency, minStep) >= anchor.latency:
+		l.target, l.anchor = min(times(latency, slowMargin), maxTarget), trial{}
 		return times(anchor.value, min(float64(l.target)/float64(anchor.latency), 1))
 	}
-	return times(l.value, 1/min(max(1/factor, leastStep), mostStep))
+	return times(l.value, 1/min(max(1/factor, minStep), maxStep))
 }
 
 func times[T int | time.Duration](n T, factor float64) T { return T(float64(n) * factor) }

@@ -60,15 +60,15 @@ type queues struct {
 type client struct {
 	Caller
 	flood
-	held    int
-	waiters list.List     // of *waiter, the oldest first
-	turn    *list.Element // in queues.active
-	turns   int           // since the last tick
-	pace    float64       // recent turns in a nanosecond
-	longest int           // of waiters at a tick, since there were none
-	grows   int           // ticks for which the last rise of longest still counts
-	stands  time.Duration // since when it has waiters
-	passed  int           // turns since then
+	held        int
+	waiters     list.List     // of *waiter, the oldest first
+	turn        *list.Element // in queues.active
+	turns       int           // since the last tick
+	rate        float64       // recent turns in a nanosecond
+	longest     int           // of waiters at a tick, since there were none
+	grows       int           // ticks for which the last rise of longest still counts
+	queuedSince time.Duration // since when it has waiters
+	passed      int           // turns since then
 }
 
 // first returns the request that gets the client's next turn. While a young queue grows, its oldest few stay behind as
@@ -91,10 +91,10 @@ type waiter struct {
 	Request
 	arrived, admitted, deadline time.Duration
 
-	served uint64        // of the queues, when it arrived
-	ended  func() error  // Err of its context
-	place  *list.Element // nil: it has left the queue
-	round  uint32        // of a gate's limit, if its latency is a sample; otherwise 0
+	served  uint64        // of the queues, when it arrived
+	ended   func() error  // Err of its context
+	element *list.Element // nil: it has left the queue
+	round   uint32        // of a gate's limit, if its latency is a sample; otherwise 0
 
 	done   chan struct{}
 	ticket Ticket
@@ -106,7 +106,7 @@ type Ticket struct {
 	queues *queues
 	client *client
 	cost   int
-	lease  int64   // of a Gate
+	window int64   // of a Gate
 	waiter *waiter // nil: the request did not wait
 }
 
@@ -158,7 +158,7 @@ func (q *queues) Enter(ctx context.Context, r Request) (t Ticket, err error) {
 	case <-ctx.Done():
 	}
 	q.mu.Lock()
-	if w.place != nil {
+	if w.element != nil {
 		q.giveUp(q.now(), c, w, nil)
 	}
 	q.mu.Unlock()
@@ -188,7 +188,7 @@ func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
 }
 
 func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Request) *waiter {
-	w := &waiter{Request: r, arrived: now, deadline: now + longestWait, served: q.served, ended: ctx.Err, done: make(chan struct{})}
+	w := &waiter{Request: r, arrived: now, deadline: now + maxWait, served: q.served, ended: ctx.Err, done: make(chan struct{})}
 	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
 		r.Deadline = d
 	}
@@ -196,11 +196,11 @@ func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Re
 		w.deadline = r.Deadline.Sub(q.start)
 	}
 	if c.waiters.Len() == 0 {
-		c.stands, c.passed = now, 0
+		c.queuedSince, c.passed = now, 0
 	}
-	w.place = c.waiters.PushBack(w)
+	w.element = c.waiters.PushBack(w)
 	if r.Resumes {
-		c.waiters.MoveToFront(w.place)
+		c.waiters.MoveToFront(w.element)
 	}
 	q.waiting.Add(1)
 	q.activate(c)
@@ -219,9 +219,9 @@ func (q *queues) activate(c *client) {
 }
 
 func (q *queues) end(c *client, w *waiter, err error) {
-	c.waiters.Remove(w.place)
+	c.waiters.Remove(w.element)
 	q.waiting.Add(-1)
-	w.place, w.err = nil, err
+	w.element, w.err = nil, err
 	if c.waiters.Len() == 0 {
 		c.longest, c.grows = 0, 0
 	}
@@ -232,7 +232,7 @@ func (q *queues) end(c *client, w *waiter, err error) {
 func (q *queues) fill(now time.Duration) {
 	for c := q.next(); c != nil; c = q.next() {
 		w := c.first()
-		if err := q.hopeless(now, c, w, true); err != nil {
+		if err := q.expired(now, c, w, true); err != nil {
 			q.giveUp(now, c, w, err)
 			continue
 		}
@@ -282,7 +282,7 @@ func (t *Ticket) leave(served bool) {
 	defer q.mu.Unlock()
 	now := q.now()
 	if w := t.waiter; served && w != nil && w.abandoned(now) {
-		q.noteInVain(now, c, w)
+		q.noteTimeout(now, c, w)
 		w.round = 0 // the answer would have come later
 	} else if served {
 		q.served++

@@ -7,7 +7,7 @@ import (
 )
 
 // This file has the rule for refusing. A request waits in its client's queue for as long as its caller does. If several
-// requests of a client have waited in vain, the client floods, and its queue may stand for only a quarter of their wait.
+// requests of a client time out there, the client floods, and its queue delay is limited to a quarter of their wait.
 
 // Why a request was not admitted. Nothing of it was done.
 var (
@@ -18,18 +18,18 @@ var (
 
 // flood is what a client's recent requests have shown.
 type flood struct {
-	until  time.Duration // the other fields count until then
-	inVain int           // requests that have waited in vain
-	stand  time.Duration // how long the queue may stand; 0: the client does not flood
+	until         time.Duration // the other fields count until then
+	timedOut      int           // requests
+	maxQueueDelay time.Duration // 0: the client does not flood
 }
 
 // pause returns how long a refusal takes.
 func (f *flood) pause() time.Duration {
-	return min(times(f.stand, pauseShare/standShare), longestPause)
+	return min(times(f.maxQueueDelay, pauseShare/delayShare), maxPause)
 }
 
-// unseen returns how long requests wait before they reach the queues. That counts as a part of their wait.
-func (q *queues) unseen(now time.Duration) time.Duration {
+// socketDelay returns how long requests wait before they reach the queues. That counts as a part of their wait.
+func (q *queues) socketDelay(now time.Duration) time.Duration {
 	if now >= q.lagUntil {
 		return 0
 	}
@@ -47,18 +47,18 @@ func (q *queues) Refuses(caller Caller, wouldWait bool) (pause time.Duration, re
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c, now := q.clients[caller], q.now()
-	if c != nil && wouldWait && c.stand > 0 {
+	if c != nil && wouldWait && c.maxQueueDelay > 0 {
 		q.refused.Add(1) // this queue is not the cause, so the flood may end
 	} else if c == nil || !q.refuses(now, c) {
 		return 0, false
 	}
-	return c.pause() - q.unseen(now), true
+	return c.pause() - q.socketDelay(now), true
 }
 
 // refuses reports whether a new request of c might not get its turn in time, at its queue's present pace.
 func (q *queues) refuses(now time.Duration, c *client) bool {
-	full := c.stand > 0 && c.waiters.Len() > max(int(c.pace*float64(c.stand-q.unseen(now))*queueMargin), leastLimit)
-	if !full && (q.waiting.Load() < mostWaiting || c.waiters.Len() == 0) {
+	full := c.maxQueueDelay > 0 && c.waiters.Len() > max(int(c.rate*float64(c.maxQueueDelay-q.socketDelay(now))*queueMargin), minLimit)
+	if !full && (q.waiting.Load() < maxWaiting || c.waiters.Len() == 0) {
 		return false
 	}
 	q.refuse(now, c)
@@ -67,7 +67,7 @@ func (q *queues) refuses(now time.Duration, c *client) bool {
 
 func (q *queues) refuse(now time.Duration, c *client) {
 	q.refused.Add(1)
-	c.until = now + max(c.pause()+floodLasts, c.stand)
+	c.until = now + max(c.pause()+floodLasts, c.maxQueueDelay)
 }
 
 // tick does what does not follow from a request's arrival or end.
@@ -79,19 +79,21 @@ func (q *queues) tick() {
 	for e := q.active.Front(); e != nil; {
 		c := e.Value.(*client)
 		e = e.Next()
-		if c.stand > 0 && q.unseen(now) > 0 { // the flood's queue stands in its sockets
+		if c.maxQueueDelay > 0 && q.socketDelay(now) > 0 { // the flood's queue stands in its sockets
 			c.until = max(c.until, now+floodLasts)
 		}
 		if now >= c.until {
 			c.flood = flood{}
 		}
-		if n := c.waiters.Len(); n > c.longest && c.stand == 0 {
+		if n := c.waiters.Len(); n > c.longest && c.maxQueueDelay == 0 {
 			c.grows, c.longest = growthLasts, n
 		}
-		c.grows, c.pace, c.turns = c.grows-1, c.pace+(float64(c.turns)/float64(now-q.ticked)-c.pace)/paceTicks, 0
+		latest := float64(c.turns) / float64(now-q.ticked)
+		c.rate += (latest - c.rate) / rateTicks // an exponential moving average
+		c.grows, c.turns = c.grows-1, 0
 		q.sweep(now, c)
-		floods = floods || c.stand > 0
-		if c.waiters.Len() == 0 && c.inVain == 0 {
+		floods = floods || c.maxQueueDelay > 0
+		if c.waiters.Len() == 0 && c.timedOut == 0 {
 			q.active.Remove(c.turn)
 			c.turn = nil
 			q.forget(c)
@@ -110,10 +112,10 @@ func (q *queues) sweep(now time.Duration, c *client) {
 	for e, ahead := c.waiters.Front(), 0; e != nil; {
 		w := e.Value.(*waiter)
 		e = e.Next()
-		switch err := q.hopeless(now, c, w, ahead == 0); {
+		switch err := q.expired(now, c, w, ahead == 0); {
 		case err != nil:
 			q.giveUp(now, c, w, err)
-		case w.Steady && c.outOfReach(now, w, ahead):
+		case w.Steady && c.missesDeadline(now, w, ahead):
 			q.giveUp(now, c, w, ErrOverload)
 		default:
 			ahead++
@@ -121,22 +123,22 @@ func (q *queues) sweep(now time.Duration, c *client) {
 	}
 }
 
-// outOfReach reports whether the turn of a request behind so many others would come clearly after its deadline. It first
+// missesDeadline reports whether the turn of a request behind so many others would come clearly after its deadline. It first
 // watches the queue for a part of the request's time.
-func (c *client) outOfReach(now time.Duration, w *waiter, ahead int) bool {
-	watched := now - c.stands
-	if c.passed < leastInVain || watched < times(w.deadline-w.arrived, standShare) {
+func (c *client) missesDeadline(now time.Duration, w *waiter, ahead int) bool {
+	watched := now - c.queuedSince
+	if c.passed < minTimeouts || watched < times(w.deadline-w.arrived, delayShare) {
 		return false
 	}
 	done := c.passed + c.held/max(w.Cost, 1) // those in progress may be about to end
-	return watched/time.Duration(done)*time.Duration(ahead) > times(w.deadline-now, leastStep)
+	return watched/time.Duration(done)*time.Duration(ahead) > times(w.deadline-now, minStep)
 }
 
-// hopeless returns an error if the request may wait no longer. Request.Gone may cost a system call, so it is called only
+// expired returns an error if the request may wait no longer. Request.Gone may cost a system call, so it is called only
 // if ask is set.
-func (q *queues) hopeless(now time.Duration, c *client, w *waiter, ask bool) error {
+func (q *queues) expired(now time.Duration, c *client, w *waiter, ask bool) error {
 	switch {
-	case c.stand > 0 && now-w.arrived > max(c.stand-q.unseen(now), shortWait):
+	case c.maxQueueDelay > 0 && now-w.arrived > max(c.maxQueueDelay-q.socketDelay(now), shortWait):
 		return ErrOverload
 	case q.served != w.served && now+min(answerTime, (w.deadline-w.arrived)/answerShare) >= w.deadline:
 		return ErrLate
@@ -161,24 +163,26 @@ func (q *queues) giveUp(now time.Duration, c *client, w *waiter, err error) {
 		q.refuse(now, c)
 	}
 	if !errors.Is(err, ErrOverload) {
-		q.noteInVain(now, c, w)
+		q.noteTimeout(now, c, w)
 	}
 }
 
-// noteInVain learns from a request that ends without an answer. That counts only if the queue is the cause: the request has
+// noteTimeout learns from a request that ends without an answer. That counts only if the queue is the cause: the request has
 // spent most of its time there, while others were served. If the client's other callers wait far longer, it does not count.
-func (q *queues) noteInVain(now time.Duration, c *client, w *waiter) {
-	lag := q.unseen(now)
+func (q *queues) noteTimeout(now time.Duration, c *client, w *waiter) {
+	lag := q.socketDelay(now)
 	age := now - w.arrived + w.Waited + lag
-	if c.Patient || age < shortWait || now-w.admitted > times(age, 1-queuedShare) || lag == 0 && q.served == w.served ||
-		c.waiters.Len() > 0 && now-c.oldest().arrived > times(age, hastyRatio) {
+	mostlyQueued := age >= shortWait && now-w.admitted <= times(age, 1-queuedShare)
+	outage := lag == 0 && q.served == w.served
+	impatient := c.waiters.Len() > 0 && now-c.oldest().arrived > times(age, hastyRatio)
+	if c.Patient || !mostlyQueued || outage || impatient {
 		return
 	}
 	q.activate(c)
-	c.until, c.inVain = max(c.until, now+floodLasts), c.inVain+1
-	if c.inVain == leastInVain {
-		c.stand = min(times(age, standShare), longestStand)
+	c.until, c.timedOut = max(c.until, now+floodLasts), c.timedOut+1
+	if c.timedOut == minTimeouts {
+		c.maxQueueDelay = min(times(age, delayShare), maxFloodDelay)
 		q.floods.Store(true)
 	}
-	c.stand -= max(c.stand-times(age, standShare), 0) / standFalls // slowly, because an age lacks the time in the kernel's queue of new connections
+	c.maxQueueDelay -= max(c.maxQueueDelay-times(age, delayShare), 0) / delayDecay // slowly, because an age lacks the time in the kernel's queue of new connections
 }

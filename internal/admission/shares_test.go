@@ -14,7 +14,7 @@ import (
 )
 
 func TestOneClientLeavesRoom(t *testing.T) {
-	for want, b := range map[int]*Budget{224: NewBudget(256), 248: NewPlaces(256), 256: NewTurns(256)} {
+	for want, b := range map[int]*Budget{224: NewBudget(256), 248: NewSlots(256), 256: NewTurns(256)} {
 		got := 0
 		for b.TryCharge(Caller{}, 1) {
 			got++
@@ -59,11 +59,11 @@ func TestAFirstRequestPassesAGateThatFewClientsFill(t *testing.T) {
 		for range initialLimit {
 			require.True(t, passes(0))
 		}
-		for client := 1; client < leastInside; client++ {
+		for client := 1; client < minInFlight; client++ {
 			require.True(t, passes(client))
 			require.False(t, passes(client))
 		}
-		require.False(t, passes(leastInside))
+		require.False(t, passes(minInFlight))
 	})
 }
 

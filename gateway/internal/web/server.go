@@ -67,9 +67,9 @@ type Server struct {
 func New(c *core.Core, config Config) (*Server, error) {
 	srv := &Server{core: c, keys: collections.New(c), config: config, mux: chi.NewRouter()}
 	srv.overdraft = admission.NewTurns(1)
-	srv.watchers.open = core.NewBudget(admission.NewPlaces(int64(cmp.Or(config.MaxWatchers, defaultMaxWatchers))),
+	srv.watchers.open = core.NewBudget(admission.NewSlots(int64(cmp.Or(config.MaxWatchers, defaultMaxWatchers))),
 		"watchers: use another gateway, or give it more memory and open files")
-	srv.watchers.polls = core.NewBudget(admission.NewPlaces(int64(min(c.Limits.MaxInFlight, c.Limits.MaxConnections)/2)),
+	srv.watchers.polls = core.NewBudget(admission.NewSlots(int64(min(c.Limits.MaxInFlight, c.Limits.MaxConnections)/2)),
 		"requests with wait=: use /v1/watch")
 	srv.watchers.places = newSendPlaces(config.MaxWatchBytes)
 	srv.hosts = newHostCheck(config.AllowedHosts, config.AdvertiseAddress, config.Address)

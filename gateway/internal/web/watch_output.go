@@ -45,7 +45,7 @@ type sendPlaces struct {
 
 func newSendPlaces(bytes int64) *sendPlaces {
 	half := cmp.Or(bytes, defaultMaxWatchBytes) / 2
-	return &sendPlaces{Budget: admission.NewPlaces(max(half/placeBytes, 1)), queueBytes: half, patience: tightPatience}
+	return &sendPlaces{Budget: admission.NewSlots(max(half/placeBytes, 1)), queueBytes: half, patience: tightPatience}
 }
 
 // watchMemoryShort reports whether watchers that wait for their clients hold memory that others need.

@@ -55,7 +55,7 @@ func New(c *core.Core, config Config, routes exchange.Routes) *Admin {
 	a.backupCalls = core.NewBudget(admission.NewBudget(maxBackupCalls), "calls for backups and restores")
 	a.usageCalls = core.NewBudget(admission.NewBudget(min(max(c.Limits.MaxAnswerBytes/usageHolds, 2), maxUsageCalls)),
 		"calls that measure keys")
-	a.eventStreams = core.NewBudget(admission.NewPlaces(int64(config.MaxEventStreams)),
+	a.eventStreams = core.NewBudget(admission.NewSlots(int64(config.MaxEventStreams)),
 		"event streams: close some, or use another gateway")
 	a.feed = view.ClusterFeed{Client: c.Client, Coordinators: config.Control, Log: c.Log, Describe: a.describe}
 	audit := min(copiesTimeout, c.Limits.MaxTimeout)
