@@ -86,7 +86,7 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	if len(refused) > 0 && (!req.GetPartial() || req.GetCount() || len(refused) == len(partitions)) {
 		return &kringv1.ScanResponse{Refused: refused}, nil
 	}
-	resp := scanResponse(&found, req.GetValues())
+	resp := omitLarge(scanResponse(&found, req.GetValues()), req)
 	n.meter.CountScan(partitions, resp)
 	n.leaveOut(resp, refused, foldersOf(req))
 	if req.GetWantCommitted() {
@@ -134,7 +134,7 @@ func scanShared(ctx context.Context, n *Node, req *kringv1.ScanRequest) (*kringv
 	}
 	for i, f := range found {
 		if f != nil {
-			answers[places[i]] = scanResponse(f, ranges[i].Values)
+			answers[places[i]] = omitLarge(scanResponse(f, ranges[i].Values), req.GetListings()[places[i]])
 			n.meter.CountScan(partitions, answers[places[i]])
 		}
 	}
@@ -192,6 +192,7 @@ type listingRequest interface {
 	GetValues() bool
 	GetCount() bool
 	GetLimit() uint32
+	GetMaxBytes() uint32
 	GetSeparator() []byte
 	GetPrefixBytes() uint32
 }
@@ -207,6 +208,9 @@ func rangeOf(ctx context.Context, req listingRequest) store.ScanRange {
 		Separator: req.GetSeparator(), PrefixBytes: foldersOf(req).PrefixBytes,
 	}
 	r.Deadline, _ = ctx.Deadline()
+	if limit := req.GetMaxBytes(); limit > 0 {
+		r.Bytes = min(r.Bytes, int(limit))
+	}
 	if len(req.GetTo()) > 0 {
 		r.To = req.GetTo()
 	}
@@ -252,6 +256,17 @@ func scanResponse(found *store.Scanned, values bool) *kringv1.ScanResponse {
 			item.Value = k.Value.Value
 		}
 		resp.Items[i] = item
+	}
+	return resp
+}
+
+// omitLarge removes the values that exceed the request's limit of bytes.
+func omitLarge(resp *kringv1.ScanResponse, req listingRequest) *kringv1.ScanResponse {
+	limit := int(req.GetMaxBytes())
+	for _, item := range resp.Items {
+		if limit > 0 && len(item.Value) > limit {
+			item.Value = nil
+		}
 	}
 	return resp
 }

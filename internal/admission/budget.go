@@ -83,6 +83,17 @@ func (b *Budget) TryCharge(caller Caller, n int) bool {
 	return true
 }
 
+// Room returns about how much more the caller may take of a budget from NewBudget.
+func (b *Budget) Room(caller Caller) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	room := b.most(b.limit - b.used.Load())
+	if c := b.clients[caller]; c != nil {
+		room -= int64(c.held)
+	}
+	return int(max(room, 0) / (maxPerFree + 1))
+}
+
 // fits is the dynamic threshold of Choudhury and Hahne (1998).
 func (b *Budget) fits(held, cost int) bool {
 	used := b.used.Load()

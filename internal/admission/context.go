@@ -6,6 +6,8 @@ type (
 	admittedKey struct{}
 	callerKey   struct{}
 	meterKey    struct{}
+	aheadKey    struct{}
+	costlyKey   struct{}
 )
 
 // WithAdmitted returns a context for the calls of a server that has gates of its own. Later gates let those calls pass:
@@ -46,8 +48,8 @@ func CallerOf(ctx context.Context) Caller {
 // ShareHeader is the gRPC metadata with which a gateway tells its clients apart for a node's queues.
 const ShareHeader = "kring-share"
 
-// WithMeter returns a context whose reads of several keys report their bytes to fits, as they arrive. If that returns
-// false, the read fails. fits must be safe for concurrent use.
+// WithMeter returns a context whose reads report the bytes of their values to fits. If that returns false, the read
+// fails. A negative number returns bytes that were reported before. fits must be safe for concurrent use.
 func WithMeter(ctx context.Context, fits func(bytes int) bool) context.Context {
 	return context.WithValue(ctx, meterKey{}, fits)
 }
@@ -59,4 +61,29 @@ const CostlyListing = 256 << 10
 func Meter(ctx context.Context, bytes int) bool {
 	fits, ok := ctx.Value(meterKey{}).(func(int) bool)
 	return !ok || fits(bytes)
+}
+
+// Expect reports whether a value of this size may be requested. A meter keeps the memory for it.
+func Expect(ctx context.Context, bytes int) bool { return Meter(ctx, bytes) && Meter(ctx, -bytes) }
+
+// WithReadAhead returns a context whose listings charge the answers of nodes to b. They never wait for it.
+func WithReadAhead(ctx context.Context, b *Budget) context.Context {
+	return context.WithValue(ctx, aheadKey{}, b)
+}
+
+// ReadAheadOf returns the budget of WithReadAhead, or nil.
+func ReadAheadOf(ctx context.Context) *Budget {
+	b, _ := ctx.Value(aheadKey{}).(*Budget)
+	return b
+}
+
+// WithCostly returns a context whose listings call wait once a node has found them costly, before it reads their keys.
+func WithCostly(ctx context.Context, wait func() bool) context.Context {
+	return context.WithValue(ctx, costlyKey{}, wait)
+}
+
+// AwaitCostly reports whether a costly listing may continue.
+func AwaitCostly(ctx context.Context) bool {
+	wait, ok := ctx.Value(costlyKey{}).(func() bool)
+	return !ok || wait()
 }

@@ -35,6 +35,7 @@ func (c *Client) DeletePrefix(ctx context.Context, prefix []byte, progress func(
 		return 0, err
 	}
 	d := prefixDeletion{client: c, scan: newScan(c, &Range{Prefix: prefix})}
+	defer d.scan.charge(ctx)()
 	d.scan.began = slices.Repeat([]uint64{math.MaxUint64}, len(c.cachedRing.Table().Partitions))
 	for {
 		ops, more, err := d.list(ctx)

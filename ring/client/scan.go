@@ -72,6 +72,8 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 				return
 			}
 			s.frozen, s.keys, s.reverse = r.Frozen, r.Keys, false
+		} else {
+			defer s.charge(ctx)()
 		}
 		s.left = r.Limit
 		if r.Limit == 0 || r.Limit > scanKeys {
@@ -104,7 +106,10 @@ func (c *Client) CountKeys(ctx context.Context, r Range) (uint64, error) {
 
 func itemOf(m *kringv1.ScanResponse_Item) Item {
 	// Without the copies, one key would keep the answer with thousands of others in memory.
-	item := Item{Key: bytes.Clone(m.GetKey()), Version: m.GetVersion(), Size: m.GetValueBytes(), Value: bytes.Clone(m.GetValue())}
+	item := Item{Key: bytes.Clone(m.GetKey()), Version: m.GetVersion(), Size: m.GetValueBytes(), Value: m.GetValue()}
+	if len(item.Value) < MaxValueBytes/4 { // a larger value is most of its answer
+		item.Value = bytes.Clone(item.Value)
+	}
 	if m.GetAttributes() != nil {
 		item.Attributes = attributesOf(m.GetAttributes(), true)
 	}
@@ -137,6 +142,8 @@ type scan struct {
 
 	ahead context.Context // of reads of keys that are not needed yet; nil: there are none
 	reads sync.WaitGroup  // these reads
+
+	memory scanMemory
 }
 
 // scanSource is what one node has returned of its partitions.
@@ -145,6 +152,7 @@ type scanSource struct {
 	partitions []*kringv1.ScanRequest_Partition // never modified
 	asked      bool
 	items      []*kringv1.ScanResponse_Item
+	held       int           // of scan.memory, for items
 	done       bool          // there are no keys after items
 	next       chan scanPart // gets the keys after items; nil: they are not being read
 }
@@ -152,6 +160,7 @@ type scanSource struct {
 // scanPart is the answer of a node.
 type scanPart struct {
 	items []*kringv1.ScanResponse_Item
+	held  int // of scan.memory
 	more  bool
 	err   *kverr.Error
 	// refused has the partitions for which err holds, if the items of the others are valid; nil: err holds for all.
@@ -215,6 +224,19 @@ func afterPrefix(prefix []byte) []byte {
 
 // next returns the next key, or nil at the end of the range.
 func (s *scan) next(ctx context.Context) (*kringv1.ScanResponse_Item, error) {
+	for {
+		item, err := s.merge(ctx)
+		if !s.lacksValue(item) {
+			return item, err
+		}
+		if item, err = s.withValue(ctx, item); kverr.CodeOf(err) != kverr.NotFound {
+			return item, err
+		}
+	}
+}
+
+// merge is next without the values that nodes have left out.
+func (s *scan) merge(ctx context.Context) (*kringv1.ScanResponse_Item, error) {
 	if err := s.fill(ctx); err != nil {
 		return nil, err
 	}
@@ -319,7 +341,8 @@ func (s *scan) place() (failure *kverr.Error) {
 	if len(s.loose) == len(t.Partitions) {
 		all := s.client.routesOfAll(t)
 		routes = all.routes
-		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil {
+		exports := s.values && s.ahead != nil && s.memory.budget != nil // it would keep the answers to a whole group
+		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil && !exports {
 			s.queue = &all.queue
 		}
 	} else {
@@ -387,16 +410,16 @@ func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []sc
 		if !r.await(ctx, group) {
 			parts[i].err = contextError(ctx)
 		} else if resp := r.answer(index); resp != nil {
-			parts[i] = s.partOf(ctx, src, resp)
+			parts[i] = s.partOf(src, resp)
 		} else if r.err != nil {
 			parts[i].err = r.err
 		} else {
 			alone = append(alone, i)
 		}
 	}
-	if group != nil && len(alone) > 0 && !admission.Meter(ctx, admission.CostlyListing) {
+	if group != nil && len(alone) > 0 && !admission.AwaitCostly(ctx) {
 		for _, i := range alone {
-			parts[i].err = errNoRoom
+			parts[i].err = kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
 		}
 		return parts, nil
 	}
@@ -463,7 +486,8 @@ func (s *scan) take(src *scanSource, part *scanPart) {
 		}
 		src.partitions = kept
 	}
-	src.items, src.done, src.asked = part.items, !part.more, true
+	s.memory.add(-src.held)
+	src.items, src.held, src.done, src.asked = part.items, part.held, !part.more, true
 	if lacking := s.share(src) - len(part.items); s.ahead != nil && part.more && len(part.items) > 0 && lacking > 0 {
 		l := s.listing(part.items[len(part.items)-1].GetKey(), lacking)
 		next, asked := make(chan scanPart, 1), *src
@@ -475,10 +499,10 @@ func (s *scan) take(src *scanSource, part *scanPart) {
 // listing returns the listing of up to limit keys after the key last.
 func (s *scan) listing(last []byte, limit int) *kringv1.ScanRequest_Listing {
 	from, to := s.after(last)
-	return &kringv1.ScanRequest_Listing{
+	return s.memory.limit(&kringv1.ScanRequest_Listing{
 		From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: uint32(min(limit, int(s.limit))), Count: s.counts,
 		Separator: s.folders.Separator, PrefixBytes: uint32(s.folders.PrefixBytes),
-	}
+	})
 }
 
 // request sends a listing to a source's node, in a request of its own.
@@ -493,12 +517,14 @@ func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequ
 		Partitions: src.partitions, From: l.From, To: l.To, Reverse: l.Reverse, Values: l.Values, Limit: l.Limit, Count: l.Count,
 		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil, Positions: s.applied != nil,
 		Frozen: s.frozen, Keys: s.keys, Partial: true, Separator: l.Separator, PrefixBytes: l.PrefixBytes,
+		MaxBytes: l.MaxBytes,
 	}
+	defer s.memory.add(-s.memory.hold(int(l.MaxBytes)))
 	resp, err := src.node.client.Scan(withShare(ctx), req)
 	if err != nil {
 		return scanPart{err: scanError(src.node, err)}
 	}
-	return s.partOf(ctx, src, resp)
+	return s.partOf(src, resp)
 }
 
 // scanPatience returns how long a listing waits for one node. A node that hangs must leave time to ask the one that takes over.
@@ -512,14 +538,7 @@ func scanError(n *node, err error) *kverr.Error {
 }
 
 // partOf interprets the answer of a source's node.
-func (s *scan) partOf(ctx context.Context, src *scanSource, resp *kringv1.ScanResponse) scanPart {
-	bytes := 0
-	for _, item := range resp.GetItems() {
-		bytes += len(item.GetKey()) + len(item.GetValue())
-	}
-	if !admission.Meter(ctx, bytes) {
-		return scanPart{err: errNoRoom}
-	}
+func (s *scan) partOf(src *scanSource, resp *kringv1.ScanResponse) scanPart {
 	part := scanPart{items: resp.GetItems(), more: resp.GetMore()}
 	if refused := resp.GetRefused(); len(refused) > 0 {
 		a := refused[0].GetAnswer()
@@ -552,5 +571,8 @@ func (s *scan) partOf(ctx context.Context, src *scanSource, resp *kringv1.ScanRe
 		}
 	}
 	s.count.Add(resp.GetCount())
+	if s.memory.budget != nil {
+		part.held = s.memory.hold(resp.SizeVT() + len(part.items)*scanItemBytes)
+	}
 	return part
 }

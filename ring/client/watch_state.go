@@ -106,6 +106,7 @@ func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*
 	if at == nil {
 		return nil, errReset
 	}
+	defer s.charge(ctx)()
 	s.skip(w.skipped())
 	s.last, s.limit = w.page.after, uint32(*keys)
 	if err := s.fill(ctx); err != nil {

@@ -268,6 +268,8 @@ type Request struct {
 	// A transaction of gets within one partition fails with VALUE_TOO_LARGE if its values exceed this many bytes. 0: only the
 	// limit of 16 MiB applies. A get fails in the same way, and returns Response.value_bytes. Nodes of earlier releases ignore it.
 	ReadLimit uint32 `protobuf:"varint,80,opt,name=read_limit,json=readLimit,proto3" json:"read_limit,omitempty"`
+	// The read repeats one that has exceeded its read_limit, so it does not count again for the token's rate.
+	RepeatsRead bool `protobuf:"varint,82,opt,name=repeats_read,json=repeatsRead,proto3" json:"repeats_read,omitempty"`
 	// The reservation of a transaction of gets lasts so much longer, at most 500 ms. Nodes of earlier releases ignore it.
 	ReserveExtraMillis uint32 `protobuf:"varint,81,opt,name=reserve_extra_millis,json=reserveExtraMillis,proto3" json:"reserve_extra_millis,omitempty"`
 	// A transaction of gets within one partition returns Response.State.guard. If it reserves, it may ask for 10 s instead. Any
@@ -459,6 +461,13 @@ func (x *Request) GetReadLimit() uint32 {
 		return x.ReadLimit
 	}
 	return 0
+}
+
+func (x *Request) GetRepeatsRead() bool {
+	if x != nil {
+		return x.RepeatsRead
+	}
+	return false
 }
 
 func (x *Request) GetReserveExtraMillis() uint32 {
@@ -954,8 +963,12 @@ type ScanRequest struct {
 	Listings []*ScanRequest_Listing `protobuf:"bytes,16,rep,name=listings,proto3" json:"listings,omitempty"`
 	// Keys that are equal up to the first separator after prefix_bytes form a folder. The answer has only the first key
 	// that the listing meets in each folder, without its value. Not with count or frozen. From cluster level 12 on.
-	Separator     []byte `protobuf:"bytes,17,opt,name=separator,proto3" json:"separator,omitempty"`
-	PrefixBytes   uint32 `protobuf:"varint,18,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
+	Separator   []byte `protobuf:"bytes,17,opt,name=separator,proto3" json:"separator,omitempty"`
+	PrefixBytes uint32 `protobuf:"varint,18,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
+	// The answer ends once its keys and values have this many bytes. An item whose value alone is larger has only
+	// value_bytes, and the sender gets the key when it needs the value. 0: the node's own limit, with all values.
+	// Not with frozen. Older releases ignore it.
+	MaxBytes      uint32 `protobuf:"varint,19,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1112,6 +1125,13 @@ func (x *ScanRequest) GetSeparator() []byte {
 func (x *ScanRequest) GetPrefixBytes() uint32 {
 	if x != nil {
 		return x.PrefixBytes
+	}
+	return 0
+}
+
+func (x *ScanRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
 	}
 	return 0
 }
@@ -1745,6 +1765,7 @@ type ScanRequest_Listing struct {
 	Limit         uint32                 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	Separator     []byte                 `protobuf:"bytes,7,opt,name=separator,proto3" json:"separator,omitempty"`
 	PrefixBytes   uint32                 `protobuf:"varint,8,opt,name=prefix_bytes,json=prefixBytes,proto3" json:"prefix_bytes,omitempty"`
+	MaxBytes      uint32                 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1831,6 +1852,13 @@ func (x *ScanRequest_Listing) GetSeparator() []byte {
 func (x *ScanRequest_Listing) GetPrefixBytes() uint32 {
 	if x != nil {
 		return x.PrefixBytes
+	}
+	return 0
+}
+
+func (x *ScanRequest_Listing) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
 	}
 	return 0
 }
@@ -2160,7 +2188,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"g\n" +
 	"\rBatchResponse\x120\n" +
 	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\x12$\n" +
-	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xda\b\n" +
+	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xfd\b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -2188,7 +2216,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\vreservation\x18\x13 \x01(\x06R\vreservation\x12$\n" +
 	"\x0eno_default_ttl\x18\x1e \x01(\bR\fnoDefaultTtl\x12\x1d\n" +
 	"\n" +
-	"read_limit\x18P \x01(\rR\treadLimit\x120\n" +
+	"read_limit\x18P \x01(\rR\treadLimit\x12!\n" +
+	"\frepeats_read\x18R \x01(\bR\vrepeatsRead\x120\n" +
 	"\x14reserve_extra_millis\x18Q \x01(\rR\x12reserveExtraMillis\x12\x18\n" +
 	"\aguarded\x18d \x01(\bR\aguarded\x12\x14\n" +
 	"\x05fence\x18e \x01(\x04R\x05fence\x12\x12\n" +
@@ -2274,7 +2303,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xbc\x06\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xf6\x06\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -2297,7 +2326,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\apartial\x18\x0f \x01(\bR\apartial\x129\n" +
 	"\blistings\x18\x10 \x03(\v2\x1d.kring.v1.ScanRequest.ListingR\blistings\x12\x1c\n" +
 	"\tseparator\x18\x11 \x01(\fR\tseparator\x12!\n" +
-	"\fprefix_bytes\x18\x12 \x01(\rR\vprefixBytes\x1a\xcc\x01\n" +
+	"\fprefix_bytes\x18\x12 \x01(\rR\vprefixBytes\x12\x1b\n" +
+	"\tmax_bytes\x18\x13 \x01(\rR\bmaxBytes\x1a\xe9\x01\n" +
 	"\aListing\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\fR\x02to\x12\x18\n" +
@@ -2306,7 +2336,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\x05count\x18\x05 \x01(\bR\x05count\x12\x14\n" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x1c\n" +
 	"\tseparator\x18\a \x01(\fR\tseparator\x12!\n" +
-	"\fprefix_bytes\x18\b \x01(\rR\vprefixBytes\x1a1\n" +
+	"\fprefix_bytes\x18\b \x01(\rR\vprefixBytes\x12\x1b\n" +
+	"\tmax_bytes\x18\t \x01(\rR\bmaxBytes\x1a1\n" +
 	"\tPartition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xb8\x04\n" +

@@ -1,0 +1,80 @@
+package client
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/kringdb/kring/internal/admission"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+)
+
+// A gateway's listings share a budget for the answers of nodes. The less of it is free, the smaller are the answers
+// that a listing asks for. A value that exceeds an answer stays at its node until the listing reaches its key.
+
+const (
+	freeScanBytes  = 32 << 10 // of one answer of each node together; they are not charged
+	minAnswerBytes = 2 << 10
+	scanRoomShare  = 16  // one answer of each node takes this part of the free budget
+	scanItemBytes  = 128 // a decoded item without its key and value
+)
+
+// scanMemory is what a scan holds of that budget.
+type scanMemory struct {
+	budget *admission.Budget // nil: the scan is not charged
+	caller admission.Caller
+	nodes  int
+	held   atomic.Int64
+}
+
+// charge makes the scan use the budget of ctx, if it has one. The caller must call release after the scan's last read.
+func (s *scan) charge(ctx context.Context) (release func()) {
+	m := &s.memory
+	m.budget, m.caller = admission.ReadAheadOf(ctx), admission.CallerOf(ctx)
+	m.nodes = max(min(len(s.client.cachedRing.Table().Members), len(s.loose)), 1)
+	return func() { m.add(-int(m.held.Load())) }
+}
+
+func (m *scanMemory) add(bytes int) {
+	if m.budget != nil {
+		m.held.Add(int64(bytes))
+		m.budget.Charge(m.caller, bytes)
+	}
+}
+
+// freeBytes returns the size of an answer that is not charged.
+func (m *scanMemory) freeBytes() int { return max(freeScanBytes/max(m.nodes, 1), minAnswerBytes) }
+
+// hold charges an answer of this size, and returns the bytes to release.
+func (m *scanMemory) hold(size int) int {
+	bytes := max(size-m.freeBytes(), 0)
+	m.add(bytes)
+	return bytes
+}
+
+// limit lowers the size of a listing's answer to what the budget can spare.
+func (m *scanMemory) limit(l *kringv1.ScanRequest_Listing) *kringv1.ScanRequest_Listing {
+	if m.budget != nil {
+		l.MaxBytes = uint32(min(max(m.budget.Room(m.caller)/scanRoomShare/m.nodes, m.freeBytes()), MaxValueBytes))
+		l.Limit = min(l.Limit, l.MaxBytes/scanItemBytes)
+	}
+	return l
+}
+
+// lacksValue reports whether the node has left out a value that the caller wants.
+func (s *scan) lacksValue(item *kringv1.ScanResponse_Item) bool {
+	return s.values && len(item.GetValue()) == 0 && item.GetValueBytes() > 0 && s.folders.Of(item.GetKey()) == nil
+}
+
+// withValue reads the key of such an item. It may have a newer version by now, or be gone.
+func (s *scan) withValue(ctx context.Context, item *kringv1.ScanResponse_Item) (*kringv1.ScanResponse_Item, error) {
+	if !admission.Expect(ctx, int(item.GetValueBytes())) {
+		return nil, errNoRoom
+	}
+	v, err := s.client.Get(ctx, item.GetKey())
+	if err != nil {
+		return nil, err
+	}
+	return &kringv1.ScanResponse_Item{
+		Key: item.GetKey(), Version: v.Version, ValueBytes: v.Size, Value: v.Value, Attributes: fromAttributes(&v.Attributes),
+	}, nil
+}
