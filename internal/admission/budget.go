@@ -16,12 +16,12 @@ type Budget struct {
 
 // NewBudget returns a budget of which one client gets seven eighths.
 func NewBudget(limit int64) *Budget {
-	return newBudget(limit, func(free int64) int64 { return mostPerFree * free })
+	return newBudget(limit, func(free int64) int64 { return maxPerFree * free })
 }
 
-// NewPlaces returns a budget for many things of one size, such as watches. The next client needs only a few, so one
+// NewSlots returns a budget for many things of one size, such as watches. The next client needs only a few, so one
 // client gets 31 of 32.
-func NewPlaces(limit int64) *Budget {
+func NewSlots(limit int64) *Budget {
 	return newBudget(limit, func(free int64) int64 { return 31 * (free + 1) })
 }
 
@@ -81,6 +81,17 @@ func (b *Budget) TryCharge(caller Caller, n int) bool {
 	c.held += n
 	b.used.Add(int64(n))
 	return true
+}
+
+// Room returns about how much more the caller may take of a budget from NewBudget.
+func (b *Budget) Room(caller Caller) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	room := b.most(b.limit - b.used.Load())
+	if c := b.clients[caller]; c != nil {
+		room -= int64(c.held)
+	}
+	return int(max(room, 0) / (maxPerFree + 1))
 }
 
 // fits is the dynamic threshold of Choudhury and Hahne (1998).
