@@ -116,7 +116,8 @@ func (s *frameSender) split(whole int) (err error) {
 		return nil
 	}
 	if large, bytes := transit.Split(&s.frame, whole); bytes > 0 {
-		s.room.Unfinished, s.room.UsedBulk = large, max(s.room.UsedBulk-bytes, 0)
+		bulk := min(bytes, s.room.UsedBulk) // the rest are many small entries of one partition
+		s.room.Unfinished, s.room.UsedBulk, s.room.UsedSmall = large, s.room.UsedBulk-bulk, s.room.UsedSmall-(bytes-bulk)
 		s.rest, err = s.encoder.encode(&large, s.link.node.boot()).MarshalVT()
 	}
 	return err

@@ -36,6 +36,11 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	if err := n.checkCluster(ctx); err != nil {
 		return nil, err
 	}
+	if millis := req.GetTimeoutMillis(); millis > 0 { // the call's own deadline also covers the answer's way
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(millis)*time.Millisecond)
+		defer cancel()
+	}
 	n.inFlight.Add(1)
 	defer n.endOne(&n.inFlight)
 	if n.draining.Load() {

@@ -3,7 +3,6 @@ package admission
 import (
 	"cmp"
 	"context"
-	"errors"
 	"sync"
 	"time"
 
@@ -44,28 +43,28 @@ func (l *Link) Limit() int {
 }
 
 // Carry calls transfer when the link has room. r.Cost is the bytes to expect, and transfer returns those that have
-// crossed. r needs a Deadline: Carry refuses it once it has less time left than recent transfers have taken. meter is
-// that of the transfer's connection.
+// crossed. meter is that of the transfer's connection. r needs a Deadline: once it has waited, it must still have twice
+// the time that recent transfers have taken, because one that times out wastes the link.
 func (l *Link) Carry(ctx context.Context, r Request, meter *flow.Meter, transfer func() (bytes int)) error {
-	timeout := time.Until(r.Deadline)
-	l.mu.Lock()
-	stall := max(2*l.latency, linkStall)
-	r.Deadline = r.Deadline.Add(-min(l.latency, timeout*3/4))
-	l.mu.Unlock()
+	timeout, admitted := time.Until(r.Deadline), false
+	r.Gone = func() bool { return !admitted && time.Until(r.Deadline) < min(2*l.latency, timeout*7/8) }
 	ticket, err := l.Enter(ctx, r)
-	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		return ErrLate
-	}
 	if err != nil {
 		return err
 	}
 	leave := sync.OnceFunc(ticket.Leave)
 	defer leave()
-	defer meter.Watch(stall, leave).Stop()
-
 	l.mu.Lock()
-	began, alone := l.window.Send(l.now(), 0), l.window.InFlight() == r.Cost
+	admitted = true
+	began, alone, stall := l.window.Send(l.now(), 0), l.window.InFlight() == r.Cost, max(2*l.latency, linkStall)
 	l.mu.Unlock()
+	defer meter.Watch(stall, func() {
+		l.mu.Lock()
+		l.latency = max(l.latency, stall) // the link may be that slow
+		l.mu.Unlock()
+		leave()
+	}).Stop()
+
 	bytes := transfer()
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -73,7 +72,7 @@ func (l *Link) Carry(ctx context.Context, r Request, meter *flow.Meter, transfer
 	took := now - began.At
 	l.latency = max(took, (3*l.latency+took)/4)
 	if 2*bytes >= r.Cost && (alone || took <= cmp.Or(l.fastest, took)) {
-		l.fastest, l.window.Span = took, linkHorizon+max(min(2*took, timeout/2-linkHorizon), 0)
+		l.fastest, l.window.Span = took, linkHorizon+max(min(2*took, timeout/3-linkHorizon), 0)
 	}
 	l.window.Delivered(now, began, bytes)
 	return nil

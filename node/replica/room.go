@@ -14,7 +14,7 @@ import (
 
 const (
 	// bulkBytes is the size from which an entry or a message is bulk data.
-	bulkBytes = 32 << 10
+	bulkBytes = 8 << 10
 	// longestQueue is how long progress on a link excuses missing answers. It covers a link that suddenly has a
 	// fraction of its bandwidth, until the queue from before has drained. A peer that only trickles is silent then.
 	longestQueue = 5 * time.Second

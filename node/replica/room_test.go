@@ -25,7 +25,7 @@ func (r *rig) transit(oldest, moved Time) {
 }
 
 func TestEntryOnItsWayIsNeitherRepeatedNorBlamedOnTheDisk(t *testing.T) {
-	r := opened(t)
+	r := threeOpen(t)
 	r.nodes[2].unsynced = true
 	r.putSize("a", bulkBytes, time.Minute)
 	r.settle()
@@ -43,7 +43,7 @@ func TestEntryOnItsWayIsNeitherRepeatedNorBlamedOnTheDisk(t *testing.T) {
 
 func TestProgressExcusesSilenceForALimitedTime(t *testing.T) {
 	for progress, want := range map[time.Duration]time.Duration{0: 0, 2 * time.Second: 2 * time.Second, time.Hour: longestQueue} {
-		r := opened(t)
+		r := threeOpen(t)
 		began := r.now
 		for r.cut["n3→n1"] = true; len(r.nodes[0].changes) == 0 && r.now < began.add(time.Minute); r.pass(tickEvery) {
 			r.transit(0, min(r.now, began.add(progress)))
@@ -53,7 +53,7 @@ func TestProgressExcusesSilenceForALimitedTime(t *testing.T) {
 }
 
 func TestFullLinkHoldsAndThenRefusesLargeWrites(t *testing.T) {
-	r := opened(t)
+	r := threeOpen(t)
 	r.room = &Room{Small: 1}
 	r.putSize("small", 100, time.Minute)
 	r.putSize("large", bulkBytes, time.Minute)

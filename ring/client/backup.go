@@ -20,7 +20,7 @@ import (
 // have a deadline.
 type Backups struct {
 	client *Client
-	bulk   bool // its calls have large answers
+	bulk   bool // see inBulk
 }
 
 const (
@@ -64,8 +64,7 @@ func (b Backups) ReadPage(ctx context.Context, req *kringv1.ReadPageRequest) (re
 	if err := b.checkCluster(req.GetClusterId()); err != nil {
 		return nil, err
 	}
-	b.bulk = true
-	err = b.onPrimary(ctx, ring.PartitionID(req.GetPartition()), func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
+	err = b.inBulk().onPrimary(ctx, ring.PartitionID(req.GetPartition()), func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
 		resp, err = n.ReadPage(ctx, req)
 		return err
 	})
@@ -175,6 +174,9 @@ func (b Backups) checkCluster(id string) error {
 	}
 	return nil
 }
+
+// inBulk returns b for calls with large answers.
+func (b Backups) inBulk() Backups { return Backups{client: b.client, bulk: true} }
 
 // backupCall is one call to a node. It returns a gRPC error.
 type backupCall func(ctx context.Context, n kringv1.BackupServiceClient) error

@@ -98,7 +98,7 @@ func (l *logReading) askNode(ctx context.Context, node ring.NodeID, ranges []*kr
 		return
 	}
 	var resp *kringv1.LogPages
-	failure := l.onNode(ctx, l.table, node, func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
+	failure := l.inBulk().onNode(ctx, l.table, node, func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
 		resp, err = n.ReadLogs(ctx, &kringv1.ReadLogsRequest{Ranges: ranges})
 		return err
 	})

@@ -95,8 +95,8 @@ func (n *node) exchange(ctx context.Context, q *call, w *waiter) *kverr.Error {
 		return n.read(ctx, q, w)
 	case !w.reserved && (q.bulk || n.isLarge(w)): // a reservation would end while its write waits
 		return n.doLarge(ctx, q, w, w.bytes)
-	default:
-		n.do(ctx, w, n.isLarge(w))
+	default: // many values of medium size would delay small requests as a large one does
+		n.do(ctx, w, n.isLarge(w) || w.bytes >= n.limits.largeValue/8 && n.small.uploads(n.limits.largeValue/2))
 	}
 	return nil
 }

@@ -156,6 +156,7 @@ func (r *restoring) write(ctx context.Context, parts []*kringv1.Request_Part) (e
 			q = call{op: first.Op, key: first.Key, value: first.Value, attributes: first.Attributes, condition: first.Condition, mutation: true}
 			q.noDefaultTTL = true
 		}
+		q.bulk = true
 		resp, err := r.client.do(ctx, &q)
 		if kverr.CodeOf(err) != kverr.PreconditionFailed {
 			return existed, err

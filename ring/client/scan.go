@@ -153,6 +153,7 @@ type scanSource struct {
 	asked      bool
 	items      []*kringv1.ScanResponse_Item
 	held       int           // of scan.memory, for items
+	bytes      int           // of the last answer
 	done       bool          // there are no keys after items
 	next       chan scanPart // gets the keys after items; nil: they are not being read
 }
@@ -161,6 +162,7 @@ type scanSource struct {
 type scanPart struct {
 	items []*kringv1.ScanResponse_Item
 	held  int // of scan.memory
+	bytes int
 	more  bool
 	err   *kverr.Error
 	// refused has the partitions for which err holds, if the items of the others are valid; nil: err holds for all.
@@ -285,17 +287,20 @@ func (s *scan) fill(ctx context.Context) error {
 	if len(s.loose) == 0 && len(s.hungry()) == 0 {
 		return nil
 	}
-	timeout := s.client.cfg.Timeout
+	reading := ctx // the client's own timeout ends the retries, but no answer that is arriving
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
+		ctx, cancel = context.WithTimeout(ctx, s.client.cfg.Timeout)
 		defer cancel()
+	}
+	if s.counts {
+		reading = ctx
 	}
 	b := backoff.Backoff{Base: retryBase, Max: retryMax}
 	for {
 		changed := s.client.cachedRing.Changed()
 		failure := s.place()
-		if err := s.read(ctx); err != nil {
+		if err := s.read(reading); err != nil {
 			if !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
 				return err
 			}
@@ -487,6 +492,7 @@ func (s *scan) take(src *scanSource, part *scanPart) {
 		src.partitions = kept
 	}
 	s.memory.add(-src.held)
+	src.bytes = part.bytes
 	src.items, src.held, src.done, src.asked = part.items, part.held, !part.more, true
 	if lacking := s.share(src) - len(part.items); s.ahead != nil && part.more && len(part.items) > 0 && lacking > 0 {
 		l := s.listing(part.items[len(part.items)-1].GetKey(), lacking)
@@ -499,10 +505,10 @@ func (s *scan) take(src *scanSource, part *scanPart) {
 // listing returns the listing of up to limit keys after the key last.
 func (s *scan) listing(last []byte, limit int) *kringv1.ScanRequest_Listing {
 	from, to := s.after(last)
-	return s.memory.limit(&kringv1.ScanRequest_Listing{
+	return s.fitLink(s.memory.limit(&kringv1.ScanRequest_Listing{
 		From: from, To: to, Reverse: s.reverse, Values: s.values, Limit: uint32(min(limit, int(s.limit))), Count: s.counts,
 		Separator: s.folders.Separator, PrefixBytes: uint32(s.folders.PrefixBytes),
-	})
+	}))
 }
 
 // request sends a listing to a source's node, in a request of its own.
@@ -511,18 +517,16 @@ func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequ
 	if deadline, ok := ctx.Deadline(); s.counts && ok {
 		patience = time.Until(deadline)
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
 	req := &kringv1.ScanRequest{
 		Partitions: src.partitions, From: l.From, To: l.To, Reverse: l.Reverse, Values: l.Values, Limit: l.Limit, Count: l.Count,
-		TimeoutMillis: uint32(patience.Milliseconds()), WantCommitted: s.began != nil, Positions: s.applied != nil,
+		TimeoutMillis: timeoutMillis(patience), WantCommitted: s.began != nil, Positions: s.applied != nil,
 		Frozen: s.frozen, Keys: s.keys, Partial: true, Separator: l.Separator, PrefixBytes: l.PrefixBytes,
 		MaxBytes: l.MaxBytes,
 	}
 	defer s.memory.add(-s.memory.hold(int(l.MaxBytes)))
-	resp, err := src.node.client.Scan(withShare(ctx), req)
+	resp, err := src.node.scanInTurn(withShare(ctx), req, src.bytes)
 	if err != nil {
-		return scanPart{err: scanError(src.node, err)}
+		return scanPart{err: err}
 	}
 	return s.partOf(src, resp)
 }
@@ -539,7 +543,7 @@ func scanError(n *node, err error) *kverr.Error {
 
 // partOf interprets the answer of a source's node.
 func (s *scan) partOf(src *scanSource, resp *kringv1.ScanResponse) scanPart {
-	part := scanPart{items: resp.GetItems(), more: resp.GetMore()}
+	part := scanPart{items: resp.GetItems(), more: resp.GetMore(), bytes: resp.SizeVT()}
 	if refused := resp.GetRefused(); len(refused) > 0 {
 		a := refused[0].GetAnswer()
 		part.err = &kverr.Error{Code: a.GetCode(), Message: a.GetMessage(), RetryAfter: time.Duration(a.GetRetryAfterMillis()) * time.Millisecond}
@@ -572,7 +576,7 @@ func (s *scan) partOf(src *scanSource, resp *kringv1.ScanResponse) scanPart {
 	}
 	s.count.Add(resp.GetCount())
 	if s.memory.budget != nil {
-		part.held = s.memory.hold(resp.SizeVT() + len(part.items)*scanItemBytes)
+		part.held = s.memory.hold(part.bytes + len(part.items)*scanItemBytes)
 	}
 	return part
 }

@@ -102,17 +102,15 @@ func (q *scanQueue) send(g *scanGroup, before <-chan struct{}) {
 }
 
 func (q *scanQueue) ask(r *sharedScan) {
-	ctx, cancel := context.WithTimeout(r.node.ctx, q.patience)
-	defer cancel()
-	resp, err := r.node.client.Scan(ctx, &kringv1.ScanRequest{
-		Partitions: r.partitions, TimeoutMillis: uint32(q.patience.Milliseconds()), Listings: r.listings,
+	resp, err := r.node.scan(r.node.ctx, &kringv1.ScanRequest{
+		Partitions: r.partitions, TimeoutMillis: timeoutMillis(q.patience), Listings: r.listings,
 		From: r.listings[0].GetFrom(), To: r.listings[0].GetTo(), Limit: 1, // an older release lists this
 	})
 	switch {
 	case err != nil:
 		// A final error may be that of the first listing alone. Each listing then gets its own answer.
-		if failure := scanError(r.node, err); kverr.Retryable(failure.Code) {
-			r.err = failure
+		if kverr.Retryable(err.Code) {
+			r.err = err
 		}
 	case len(resp.GetListings()) == len(r.listings):
 		r.resp = resp

@@ -16,8 +16,10 @@ import (
 const (
 	// horizon is about how long a frame waits behind others, beyond two round trips.
 	horizon = 50 * time.Millisecond
-	// step is the least amount that is worth a piece or a receipt. The least window has two steps.
-	step = 16 << 10
+	// step is the least piece. The least window for bulk data has two steps, so that it overflows no switch's queue.
+	step = 4 << 10
+	// leastSmall is the least window for small entries. With less, their receipts would cost noticeable CPU time.
+	leastSmall = 32 << 10
 	// longestPiece bounds a piece and a whole append, so that a link that suddenly slows down still shows progress.
 	longestPiece = 384 << 10
 	// An idle link measures its round trip every probeEvery. A full one empties its queue for that after drainAfter.
@@ -32,7 +34,7 @@ type lane struct {
 }
 
 // portion is how much one frame carries, and how much one receipt covers.
-func (l *lane) portion(now time.Duration) int { return max(l.Limit(now)/4, step) }
+func (l *lane) portion(now time.Duration) int { return max(l.Limit(now)/4, l.Least/2) }
 
 // batch is the frames that one receipt will confirm.
 type batch struct {
@@ -62,7 +64,7 @@ type Sender struct {
 // NewSender returns the state of a new stream.
 func NewSender(now replica.Time, roundTrip time.Duration) *Sender {
 	s := new(Sender)
-	s.lanes[small].Least, s.lanes[bulk].Least = 4*step, 2*step
+	s.lanes[small].Least, s.lanes[bulk].Least = leastSmall, 2*step
 	s.setRoundTrip(time.Duration(now), roundTrip)
 	return s
 }
@@ -86,7 +88,7 @@ func (s *Sender) Room(at replica.Time) (smallBytes, bulkBytes, whole int) {
 			room[i] = min(max(l.Room(now), step), l.portion(now), longestPiece)
 		}
 	}
-	return room[small], room[bulk], min(max(s.lanes[bulk].Limit(now), room[small]+2*step), longestPiece)
+	return room[small], room[bulk], min(s.lanes[bulk].Limit(now), longestPiece)
 }
 
 // Frame describes the next frame of the stream.
