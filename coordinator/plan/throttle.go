@@ -38,13 +38,16 @@ const (
 )
 
 // throttle finds the share of the rate limit that moves may use, as TCP finds its window. The share doubles at each step until client
-// latency exceeds the threshold. From then on, a step halves it if latency is too high, and otherwise adds a tenth.
+// latency exceeds the threshold. From then on, a step halves it if latency is too high, and otherwise adds a tenth. Several
+// cuts in a row may have had another cause, such as a failover. The share then doubles until only the first cut is left.
 //
 // The throttle is pure: look receives all its input. It judges a step by requests that were answered after the step took effect, so
 // it does not react twice to the same cause.
 type throttle struct {
 	share      float64         // from throttleFloor to 1
 	creeping   bool            // it was too high during the present moves
+	cutting    bool            // the last step was a cut
+	resume     float64         // the share after the first of the last cuts in a row; 0: a return to it has failed
 	watching   bool            // at the last look, the throttle was on and there were clients
 	throttling bool            // and there were moves
 	light      bool            // at the last look, the nodes were not busy, and client latency was low
@@ -108,16 +111,30 @@ func (g *throttle) look(l throttleLook) {
 	}
 	g.stepped = l.now
 	floored := l.busy && l.fresh.p99 < throttleDanger && l.settings.GetP99Micros() == 0
-	switch slow := l.fresh.slow(); {
+	slow := l.fresh.slow()
+	g.noteCut(slow)
+	switch {
 	case floored && (slow || g.share < throttleBusyFloor):
 		g.share, g.creeping = min(max(g.share/2, throttleBusyFloor), g.share*2), g.creeping || slow
 	case slow:
 		g.share, g.creeping = max(g.share/2, throttleFloor), true
 	case g.creeping:
-		g.share = min(g.share*throttleCreep, 1)
+		g.share = min(max(g.share*throttleCreep, min(g.share*2, g.resume)), 1)
 	default:
 		g.share = min(g.share*2, 1)
 	}
+}
+
+// noteCut sets the share to resume. If the way back to it raises the latency again, the moves were the cause.
+func (g *throttle) noteCut(cuts bool) {
+	switch {
+	case !cuts, g.cutting && g.creeping:
+	case g.creeping && g.share <= g.resume:
+		g.resume = 0
+	default:
+		g.resume = g.share / 2
+	}
+	g.cutting = cuts
 }
 
 // learn records the usual p99 while moves cannot be the cause of latency: there are none, or they have the lowest share. If

@@ -325,3 +325,19 @@ func TestOnlyALightLoadLeavesMoreSlots(t *testing.T) {
 		require.Equal(t, c.light, g.light)
 	}
 }
+
+func TestThrottleUndoesOnlyCutsThatHaveNotHelped(t *testing.T) {
+	for _, harmless := range []float64{1, 0.05} { // the share up to which moves cause no latency
+		limit := 1.0
+		p := newPlant(300, func(moved float64) float64 { return map[bool]float64{false: 7, true: 100}[moved > limit] })
+		p.run(30 * time.Second)
+		p.moving = true
+		p.run(20 * time.Second)
+		limit = -1
+		p.run(7 * time.Second)
+		require.Less(t, p.throttle.share, 0.04)
+		limit = harmless
+		p.run(8 * time.Second)
+		require.InDelta(t, 0.7*harmless, mean(p.run(10*time.Second)), 0.3*harmless)
+	}
+}
