@@ -26,7 +26,7 @@ const (
 // delayReports makes the reports from which the coordinators find slow nodes. Only the heartbeats use the fields after probed.
 type delayReports struct {
 	stalls  stall.Meter
-	network flow.Meter   // of all messages of this node
+	network flow.Meter   // of its connections with clients and other nodes
 	probed  atomic.Int64 // nanoseconds that the newest probe of the disk took; 0: it was reported
 
 	at     time.Time     // of the last report

@@ -150,7 +150,7 @@ func (e *engine) resetSilent(at replica.Time) {
 func (l *link) connect(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	conn, err := grpc.NewClient(l.address, append([]grpc.DialOption{grpc.WithContextDialer(l.loss.dial)}, l.node.dialOptions()...)...)
+	conn, err := grpc.NewClient(l.address, l.node.dialOptions(grpc.WithContextDialer(l.node.delays.network.Count(l.loss.dial)))...)
 	if err != nil {
 		return fmt.Errorf("node: address %q of peer %s: %w", l.address, l.peer.Node, err)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/ring"
 )
@@ -21,7 +22,7 @@ type lossMeter struct {
 
 // dial opens the link's next connection.
 func (m *lossMeter) dial(ctx context.Context, address string) (net.Conn, error) {
-	conn, err := dialTCP(ctx, address)
+	conn, err := flow.TCP()(ctx, address)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.conn, m.sent, m.lost = conn, 0, 0

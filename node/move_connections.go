@@ -17,6 +17,7 @@ const spareFor = 2 * time.Second
 // costs more than the data. A connection carries one snapshot at a time, so that it delays no other snapshot, entry or beacon.
 type moveConnections struct {
 	options func(...grpc.DialOption) []grpc.DialOption
+	network *flow.Meter // of the node
 
 	mu    sync.Mutex
 	spare []spareConnection // oldest first; to each node at most as many as snapshots are received at once
@@ -44,7 +45,7 @@ func (c *moveConnections) take(address string) (conn *moveConnection, err error)
 		}
 	}
 	conn = new(moveConnection)
-	counted := grpc.WithContextDialer(conn.meter.Count(flow.TCP()))
+	counted := grpc.WithContextDialer(conn.meter.Count(c.network.Count(flow.TCP())))
 	conn.ClientConn, err = grpc.NewClient(address, append(c.options(counted), moveWindows()...)...)
 	return conn, err
 }

@@ -68,7 +68,7 @@ const storingPerPlace = 8
 func newReceiver(n *Node) *receiver {
 	return &receiver{
 		node: n, due: make(chan struct{}, 1),
-		connections: moveConnections{options: n.dialOptions},
+		connections: moveConnections{options: n.dialOptions, network: &n.delays.network},
 		running:     make(map[ring.PartitionID]*incoming), failures: make(map[ring.PartitionID]failures),
 	}
 }

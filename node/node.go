@@ -24,7 +24,6 @@ import (
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/relay"
 	"github.com/kringdb/kring/node/internal/survey"
-	"github.com/kringdb/kring/node/internal/transit"
 	"github.com/kringdb/kring/node/internal/usage"
 	"github.com/kringdb/kring/proto/codec"
 	"github.com/kringdb/kring/proto/guard"
@@ -208,7 +207,6 @@ func (n *Node) level() uint32 {
 // dialOptions returns the options of a connection to another member. Those of the Config override extra.
 func (n *Node) dialOptions(extra ...grpc.DialOption) []grpc.DialOption {
 	options := append(codec.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	options = append(options, grpc.WithDefaultCallOptions(grpc.ForceCodecV2(transit.Codec(&n.delays.network))))
 	return append(append(options, extra...), n.cfg.DialOptions...)
 }
 
@@ -226,7 +224,6 @@ func (n *Node) Run(ctx context.Context) error {
 
 	// Stop waits for the handlers, because they use parts that are closed after the server.
 	options := append(codec.ServerOptions(), grpc.WaitForHandlers(true))
-	options = append(options, grpc.ForceServerCodecV2(transit.Codec(&n.delays.network)))
 	options = append(options, guard.ServerOptions(n.checkToken, n.audit)...)
 	options = append(options, grpc.ChainUnaryInterceptor(n.directWaits.measureCalls))
 	server := grpc.NewServer(append(options, n.cfg.ServerOptions...)...)
@@ -254,7 +251,7 @@ func (n *Node) Run(ctx context.Context) error {
 	forever := func(f func(context.Context)) {
 		run(func(ctx context.Context) error { f(ctx); return nil })
 	}
-	run(func(context.Context) error { return server.Serve(n.cfg.Listener) })
+	run(func(context.Context) error { return server.Serve(n.delays.network.Listen(n.cfg.Listener)) })
 	forever(n.engine.applyLoop)
 	forever(func(ctx context.Context) { n.engine.tickLoop(ctx, tickEvery) })
 	forever(n.changer.run)

@@ -13,7 +13,7 @@ const (
 	// A Link has in flight what it delivers within linkHorizon and two transfers without a queue, plus linkLeast. Two
 	// transfers keep each hop of a write busy, and the horizon covers pauses of disks and processors.
 	linkHorizon = 250 * time.Millisecond
-	linkLeast   = 1 << 20
+	linkLeast   = 3 << 19
 	// linkStall is the least time without progress after which a transfer stops counting. It then waits for a lock or
 	// a failover, and must not keep others out.
 	linkStall = time.Second
@@ -40,6 +40,14 @@ func (l *Link) Limit() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.window.Limit(l.now())
+}
+
+// MayBeSlow reports whether a transfer of this size is worth a round trip that may save repeating it.
+func (l *Link) MayBeSlow(bytes int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	limit := l.window.Limit(l.now())
+	return 2*bytes > limit || 32*bytes > limit && l.latency > linkHorizon
 }
 
 // Carry calls transfer when the link has room. r.Cost is the bytes to expect, and transfer returns those that have

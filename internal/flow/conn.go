@@ -43,3 +43,24 @@ func (c countingConn) Write(b []byte) (int, error) {
 	c.meter.Sent.Add(uint64(n))
 	return n, err
 }
+
+// Listen returns a listener for gRPC whose connections m counts.
+func (m *Meter) Listen(l net.Listener) net.Listener { return countingListener{l, m} }
+
+type countingListener struct {
+	net.Listener
+	meter *Meter
+}
+
+func (l countingListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	if tcp, ok := conn.(*net.TCPConn); ok {
+		if raw, err := tcp.SyscallConn(); err != nil || setUserTimeout("", "", raw) != nil {
+			return conn, nil //nolint:nilerr // gRPC tries again, and reports the failure without ending the server
+		}
+	}
+	return countingConn{conn, l.meter}, nil
+}

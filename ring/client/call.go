@@ -231,6 +231,9 @@ func (c *Client) send(ctx context.Context, q *call, w *waiter, m *ring.Member) o
 	c.attempts.Add(1)
 	w.request.Partition, w.request.Epoch = uint32(q.partition), uint64(q.epoch)
 	if q.mutation {
+		if w.bytes >= n.limits.largeValue && q.attempts == 1 && n.links.up.MayBeSlow(w.bytes) {
+			c.committed.ask(ctx, n, q)
+		}
 		c.number(q, w)
 	}
 	err = n.exchange(ctx, q, w)

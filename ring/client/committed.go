@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"slices"
 	"sync/atomic"
 
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -34,5 +36,17 @@ func (c committed) learn(p ring.PartitionID, r *kringv1.Response) {
 	}
 	for held := c[p].Load(); held < seq && !c[p].CompareAndSwap(held, seq); {
 		held = c[p].Load()
+	}
+}
+
+// ask learns the commit point of a large write's partition from its primary. A node refuses a write whose commit point
+// is too old, and the value would then cross the link twice.
+func (c committed) ask(ctx context.Context, n *node, q *call) {
+	resp, err := n.scan(ctx, &kringv1.ScanRequest{
+		Partitions: []*kringv1.ScanRequest_Partition{{Id: uint32(q.partition), Epoch: uint64(q.epoch)}},
+		From:       q.key, To: append(slices.Clip(q.key), 0), Limit: 1, Positions: true, TimeoutMillis: timeoutMillis(retryMax),
+	})
+	if err == nil && len(resp.GetApplied()) == 1 { // otherwise the write finds out what is wrong
+		c.learn(q.partition, &kringv1.Response{Committed: resp.GetApplied()[0]})
 	}
 }

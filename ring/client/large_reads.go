@@ -6,6 +6,7 @@ import (
 	"hash/maphash"
 	"sync/atomic"
 
+	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -49,8 +50,12 @@ func (n *node) read(ctx context.Context, q *call, w *waiter) *kverr.Error {
 	if known := slot.Load(); known&^sizeMask == hash&^sizeMask {
 		expected = int(known & sizeMask)
 	}
+	defer func() { w.request.RepeatsRead = false }()
 	if expected == 0 {
 		expected = n.readSmall(ctx, q, w)
+	}
+	if len(q.parts) == 0 && expected > 0 && !admission.Expect(ctx, expected) {
+		return errNoRoom
 	}
 	if expected > 0 {
 		if err := n.doLarge(ctx, q, w, expected); err != nil {
@@ -85,5 +90,6 @@ func (n *node) readSmall(ctx context.Context, q *call, w *waiter) (expected int)
 	if w.err != nil || w.response.GetCode() != kverr.ValueTooLarge {
 		return 0
 	}
+	w.request.RepeatsRead = true
 	return cmp.Or(int(w.response.GetValueBytes()), min(cmp.Or(q.readLimit, unknownLarge), unknownLarge))
 }

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -113,7 +114,7 @@ func (l *thinLinks) step(name string, hops float64, work func()) {
 			l.write(fmt.Sprint(l.quietTag(), i), "small")
 			latencies = append(latencies, time.Since(sent))
 			status, err := ask(l.world, l.rest.Cluster)
-			l.check(safety, err == nil && status.Partitions.UnderReplicated == 0, "during %s, a copy has left (%v)", name, err)
+			l.check(safety, err == nil && *cmp.Or(status.Partitions.UnderReplicated, new(int)) == 0, "during %s, a copy has left (%v)", name, err)
 			l.sleep(300 * time.Millisecond)
 		}
 	})

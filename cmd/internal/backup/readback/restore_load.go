@@ -77,9 +77,10 @@ func (r *restoring) newLoader(counts []int64, result *Restored) *loader {
 // write restores all partitions. Small ones share a batch, because their keys may spread over all partitions of the cluster.
 func (l *loader) write(ctx context.Context, counts []int64) error {
 	bounds, keys := []int{0}, int64(0)
+	most := min(int64(l.BatchKeys), l.total/int64(max(l.Parallel, 1))+1) // a few large values need all workers to fill a link
 	for id := range counts {
 		keys += counts[id]
-		if id+1 == len(counts) || id+1 == l.first || keys+counts[id+1] > int64(l.BatchKeys) {
+		if id+1 == len(counts) || id+1 == l.first || keys+counts[id+1] > most {
 			bounds, keys = append(bounds, id+1), 0
 		}
 	}
