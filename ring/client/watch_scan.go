@@ -78,7 +78,7 @@ func (w *watchRun) now(ctx context.Context, without func() []ring.PartitionID) (
 }
 
 // scan calls use with a new scan of the watched keys. It repeats that while the scan runs out of time or meets a broken
-// node, and tells the caller of the watch about the stall.
+// or busy node, and tells the caller of the watch about the stall.
 func (w *watchRun) scan(ctx context.Context, use func(context.Context, *scan) error) error {
 	began := time.Now()
 	for timeout := firstScanTimeout; ; timeout = scanTimeout {
@@ -90,6 +90,8 @@ func (w *watchRun) scan(ctx context.Context, use func(context.Context, *scan) er
 			return err
 		case code == kverr.Internal || code == kverr.Corrupt: // another replica will take over
 			backoff.Pause(ctx, time.Second)
+		case code == kverr.Busy:
+			backoff.Pause(ctx, max(kverr.As(err).RetryAfter, time.Second))
 		case code != kverr.Deadline:
 			return err
 		}
