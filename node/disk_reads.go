@@ -36,6 +36,8 @@ type coldStore interface {
 	Disk() *cold.Disk
 	// InMemory is Get or Head without a read of a file. If known is false, the other results mean nothing.
 	InMemory(p ring.PartitionID, key []byte, withValue bool) (v store.Value, size int, found, known bool)
+	// GetUpTo is Get for a value of up to most bytes, and Head for a longer one.
+	GetUpTo(p ring.PartitionID, key []byte, most int) (v store.Value, size int, found bool, err error)
 }
 
 // diskReads runs the reads that may wait for the disk.
@@ -105,7 +107,9 @@ func (d *diskReads) readLater(n *Node, r *request, arrived replica.Time) {
 			r.refuse(d.refuse())
 			return
 		}
-		n.read(n.disk(), r, req)
+		claim := d.disk.Claim(replica.MaxReadBytes)
+		n.read(n.disk().within(claim), r, req)
+		claim.Release() // the value now counts as in flight
 		n.ask(&frameWork{reads: []replica.Read{r.readEvent(req, at, until)}})
 	})
 }
@@ -119,12 +123,46 @@ func (e *engine) startLoads() {
 			pool = e.reader.reads.requests
 		}
 		pool.Go(func() {
-			l.Run(&e.reader)
+			claim := e.reader.reads.disk.Claim(replica.MaxReadBytes)
+			defer claim.Release() // the protocol then counts the values
+			l.Run(new(e.reader.within(claim)))
 			e.step(l)
 		})
 	}
 	clear(out.Loads)
 	out.Loads = out.Loads[:0]
+}
+
+// within returns a reader that adds all its values to a claim.
+func (d diskReader) within(claim *cold.Claim) diskReader {
+	if d.reads.store != nil {
+		d.store = claimingStore{d.store, d.reads.store, claim}
+	}
+	return d
+}
+
+// claimingStore claims the memory of a large value before it reads that value.
+type claimingStore struct {
+	store.Store
+	sized coldStore
+	claim *cold.Claim
+}
+
+func (s claimingStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, error) {
+	if !s.sized.Disk().Cold() { // the request reads one value after the other
+		return s.Store.Get(p, key)
+	}
+	for claimed := 0; ; { // a third attempt needs a write that has made the value longer
+		most := max(claimed, cold.FreeBytes)
+		v, size, found, err := s.sized.GetUpTo(p, key, most)
+		if size > claimed && !s.claim.Add(size-claimed) {
+			return store.Value{}, false, replica.ErrReadTooLarge
+		}
+		if size <= most {
+			return v, found, err
+		}
+		claimed = size
+	}
 }
 
 // withoutWaits returns a reader that fails with errNotInMemory where it would probably wait for the disk.

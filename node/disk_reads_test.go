@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -28,6 +29,7 @@ const readTakes = 4 * time.Millisecond
 type slowFS struct {
 	vfs.FS
 	latency atomic.Int64
+	bytes   atomic.Int64 // that were read
 	mu      sync.Mutex
 	ready   map[page]time.Time
 }
@@ -71,6 +73,7 @@ func (f slowFile) Prefetch(offset, length int64) error {
 }
 
 func (f slowFile) ReadAt(b []byte, offset int64) (int, error) {
+	f.fs.bytes.Add(int64(len(b)))
 	<-time.After(f.request(offset, int64(len(b))))
 	return f.File.ReadAt(b, offset)
 }
@@ -272,5 +275,42 @@ func TestVirtualTooManyColdListingsAreBusy(t *testing.T) {
 		require.Equal(t, kverr.Busy, kverr.CodeOf(behindAnother))
 		require.Less(t, time.Since(began), 3*time.Second)
 		require.NoError(t, list())
+	})
+}
+
+func TestVirtualWatchWaitsForABusyDisk(t *testing.T) {
+	withColdNode(t, 160, 1500, func(t *testing.T, c *coldNode) {
+		var other sync.WaitGroup
+		defer other.Wait()
+		other.Go(func() {
+			listing := func() error { <-time.After(4 * time.Second); return nil }
+			assert.NoError(t, c.node.diskReads.disk.Turns.Take(nil, time.Now().Add(time.Minute), listing))
+		})
+		keys := client.Range{Prefix: []byte("cold/000")}
+		for change, err := range c.cl.Watch(t.Context(), keys, client.WatchOptions{Initial: true}) {
+			require.NoError(t, err)
+			if change.Kind == client.ChangeSynced {
+				return
+			}
+		}
+	})
+}
+
+func TestVirtualColdReadStopsAtItsLimit(t *testing.T) {
+	withColdNode(t, 1, 1500, func(t *testing.T, c *coldNode) {
+		const fitting = 4
+		value, ops := make([]byte, replica.MaxReadBytes/fitting), make([]client.Op, 2*fitting)
+		for i := range ops {
+			ops[i] = client.Op{Kind: client.OpGet, Key: fmt.Append(nil, "large/", i)}
+			_, err := c.cl.Put(t.Context(), ops[i].Key, value)
+			require.NoError(t, err)
+		}
+		before := c.disk.bytes.Load()
+		_, err := c.cl.Atomic(t.Context(), ops)
+		require.Equal(t, kverr.ValueTooLarge, kverr.CodeOf(err))
+		const attempts = 2 // the client asks again on its stream for large values
+		require.Less(t, int(c.disk.bytes.Load()-before), (attempts*fitting+1)*len(value))
+		_, err = c.cl.Atomic(t.Context(), ops[:fitting])
+		require.NoError(t, err)
 	})
 }

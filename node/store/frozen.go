@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -63,14 +64,14 @@ func (s *diskSnapshot) Read(keys [][]byte, maxBytes int) (Scanned, error) {
 
 var errEnoughRead = errors.New("store: the answer is full")
 
-// readKeys is Read with mu held.
+// readKeys is Read with mu held. It reads large values only when it knows that they fit.
 func (s *diskSnapshot) readKeys(keys [][]byte, maxBytes int) (out Scanned, err error) {
 	read := make([]*ScannedKey, len(keys)) // Each begins its calls in order, so no key before the limit is left out
 	var size atomic.Int64
 	var failure atomic.Pointer[error]
 	err = s.disk.reads.Each(len(keys), func(i int) error {
 		k := &ScannedKey{Key: keys[i]}
-		switch err := s.db.get(appendDataKey(nil, s.partition, s.generation, k.Key), k); {
+		switch err := s.db.get(appendDataKey(nil, s.partition, s.generation, k.Key), k, cold.FreeBytes); {
 		case errors.Is(err, pebble.ErrNotFound):
 			return nil
 		case err != nil:
@@ -92,5 +93,10 @@ func (s *diskSnapshot) readKeys(keys [][]byte, maxBytes int) (out Scanned, err e
 			out.More = maxBytes <= 0 && i+1 < len(keys)
 		}
 	}
-	return out, nil
+	return out, s.disk.reads.Each(len(out.Keys), func(i int) error {
+		if k := &out.Keys[i]; k.Size > cold.FreeBytes {
+			return s.db.get(appendDataKey(nil, s.partition, s.generation, k.Key), k, k.Size)
+		}
+		return nil
+	})
 }

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -20,10 +21,26 @@ type found struct {
 
 // lookup is get for callers that have called enter.
 func (d *disk) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, length int, ok bool, err error) {
+	if wantValue {
+		return d.lookupUpTo(p, key, math.MaxInt)
+	}
+	return d.lookupUpTo(p, key, -1)
+}
+
+// GetUpTo is Get for a value of up to most bytes, and Head for a longer one.
+func (d *disk) GetUpTo(p ring.PartitionID, key []byte, most int) (v Value, length int, ok bool, err error) {
+	if err := d.enter(); err != nil {
+		return Value{}, 0, false, err
+	}
+	defer d.open.RUnlock()
+	return d.lookupUpTo(p, key, most)
+}
+
+func (d *disk) lookupUpTo(p ring.PartitionID, key []byte, most int) (v Value, length int, ok bool, err error) {
 	var f found
 	for gone := (pointer{}); ; gone = f.at {
 		// Each further attempt has a newer pointer, whose file was removed by another round of the collector.
-		if err = d.lookupOnce(p, key, wantValue, &f); !errors.Is(err, errFileGone) || f.at == gone {
+		if err = d.lookupOnce(p, key, most, &f); !errors.Is(err, errFileGone) || f.at == gone {
 			break
 		}
 	}
@@ -33,13 +50,13 @@ func (d *disk) lookup(p ring.PartitionID, key []byte, wantValue bool) (v Value, 
 		}
 		return Value{}, 0, false, d.distrust(fmt.Errorf("partition %d: %w", p, err))
 	}
-	if !wantValue {
+	if f.length > most {
 		f.Value.Value = nil
 	}
 	return f.Value, f.length, f.exists, nil
 }
 
-func (d *disk) lookupOnce(p ring.PartitionID, key []byte, wantValue bool, f *found) error {
+func (d *disk) lookupOnce(p ring.PartitionID, key []byte, most int, f *found) error {
 	generation, changes := d.generation(p), d.cache.changes(p)
 	scratch := d.scratch.Get().(*[]byte)
 	defer d.scratch.Put(scratch)
@@ -50,13 +67,10 @@ func (d *disk) lookupOnce(p ring.PartitionID, key []byte, wantValue bool, f *fou
 		d.cache.hits.Add(1)
 	} else {
 		d.cache.misses.Add(1)
-		err = d.read(*scratch, wantValue, f)
+		err = d.read(*scratch, most, f)
 	}
-	if err == nil && wantValue && f.at.separated() {
-		err = d.reads.WithMemory(f.length, func() (err error) {
-			f.Value.Value, err = d.files.appendValue(nil, f.at)
-			return err
-		})
+	if err == nil && f.length <= most && f.at.separated() {
+		f.Value.Value, err = d.files.appendValue(nil, f.at)
 	}
 	if err == nil && !known {
 		d.cache.fill(p, borrowed(p, generation, key), &f.Value, changes)
@@ -100,7 +114,7 @@ func (d *disk) recall(p ring.PartitionID, generation uint32, key, dataKey []byte
 }
 
 // read reads a record from Pebble.
-func (d *disk) read(dataKey []byte, wantValue bool, f *found) error {
+func (d *disk) read(dataKey []byte, most int, f *found) error {
 	record, closer, err := d.excisions.Get(d.db, dataKey)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil
@@ -108,7 +122,7 @@ func (d *disk) read(dataKey []byte, wantValue bool, f *found) error {
 	if err != nil {
 		return diskio.DataError(err)
 	}
-	if err = f.decode(dataKey, record); err == nil && !f.at.separated() && (wantValue || f.length <= maxCachedValue) {
+	if err = f.decode(dataKey, record); err == nil && !f.at.separated() && f.length <= max(most, maxCachedValue) {
 		f.Value.Value = cloneBytes(f.Value.Value)
 	} else {
 		f.Value.Value = nil

@@ -50,8 +50,8 @@ func (f *found) valueOf(files *valueFiles) ([]byte, error) {
 	return cloneBytes(f.Value.Value), nil
 }
 
-// get reads the state of k, with its value.
-func (v *view) get(dataKey []byte, k *ScannedKey) error {
+// get reads the state of k, with its value if that has up to most bytes.
+func (v *view) get(dataKey []byte, k *ScannedKey, most int) error {
 	b, closer, err := v.Get(dataKey)
 	if err != nil {
 		return diskio.DataError(err)
@@ -59,10 +59,10 @@ func (v *view) get(dataKey []byte, k *ScannedKey) error {
 	var f found
 	if err = f.decode(dataKey, b); err == nil {
 		k.Value, k.Size = f.Value, f.length
-		err = v.files.reads.WithMemory(f.length, func() (err error) {
+		k.Value.Value = nil
+		if f.length <= most {
 			k.Value.Value, err = f.valueOf(v.files)
-			return err
-		})
+		}
 	}
 	return firstError(err, diskio.DataError(closer.Close()))
 }

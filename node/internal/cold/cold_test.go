@@ -129,16 +129,26 @@ func TestPoolUsesItsLimitAndNoMore(t *testing.T) {
 	})
 }
 
-func TestLargeReadsShareTheirMemory(t *testing.T) {
+func TestClaimsShareTheirMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for length, want := range map[int]time.Duration{1 << 10: time.Second, largeBytes / 4: 4 * time.Second} {
-			d, began := New(pacer.New()), time.Now()
-			d.markCold()
-			require.NoError(t, d.Each(16, func(int) error {
-				return d.WithMemory(length, func() error { <-time.After(time.Second); return nil })
-			}))
-			require.Equal(t, want, time.Since(began))
-		}
+		d := New(pacer.New())
+		oldest, large, small := d.Claim(2*claimBytes), d.Claim(claimBytes), d.Claim(claimBytes)
+		require.True(t, oldest.Add(claimBytes/2))
+		require.True(t, large.Add(claimBytes/2))
+		var grown atomic.Bool
+		go func() { grown.Store(large.Add(1)) }()
+		require.True(t, small.Add(FreeBytes), "a small claim does not wait")
+		require.True(t, oldest.Add(claimBytes), "the oldest claim does not wait")
+		require.False(t, oldest.Add(claimBytes), "this exceeds its limit")
+		synctest.Wait()
+		require.False(t, grown.Load())
+		oldest.Release()
+		synctest.Wait()
+		require.True(t, grown.Load())
+		large.Release()
+		small.Release()
+		require.Zero(t, d.claims.bytes)
+		require.Empty(t, d.claims.open)
 	})
 }
 
