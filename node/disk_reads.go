@@ -23,9 +23,10 @@ import (
 
 const (
 	protocolReaders = 32 // of the log and of locks
-	requestWidth    = 32 // concurrent reads of one request in one partition
 	// A node is disk-bound while so many reads of requests wait on average, over about boundSamples heartbeats.
 	boundReads, boundSamples = 4, 16
+	// Reads and background work explain slower syncs if they wait for the device for so much of the time.
+	choresPercent = 10
 )
 
 // errNotInMemory means that a read would have to wait for the disk.
@@ -48,7 +49,10 @@ type diskReads struct {
 	protocol *cold.Pool // so that applies and replication never queue behind clients
 	refused  atomic.Uint64
 
-	meanWaiting float64 // used only by heartbeats
+	// Only heartbeats use these.
+	meanWaiting float64
+	use         cold.Use // at the last report of delays
+	usedAt      time.Time
 }
 
 func newDiskReads(s coldStore, p *pacer.Pacer) *diskReads {
@@ -56,7 +60,8 @@ func newDiskReads(s coldStore, p *pacer.Pacer) *diskReads {
 	if s != nil {
 		d.store, d.disk = s, s.Disk()
 	}
-	d.requests = cold.NewPool(d.disk.Depth)
+	d.requests = cold.NewPool(d.disk.Readers)
+	d.use, d.usedAt = d.disk.Use(), time.Now()
 	return d
 }
 
@@ -188,15 +193,14 @@ func (d diskReader) get(p ring.PartitionID, key []byte, withValue bool) (store.V
 
 // Each lets the protocol read the keys of one request concurrently.
 func (d diskReader) Each(count int, read func(i int) error) error {
-	width := 1
-	if d.reads.disk.Cold() {
-		width = requestWidth
+	if !d.reads.disk.Cold() {
+		return d.reads.disk.Each(count, read)
 	}
-	return d.reads.requests.Each(count, width, read)
+	return d.reads.requests.Each(count, read)
 }
 
-// report tells the coordinators if the node is disk-bound. busy means that its reads explain slower syncs.
-func (d *diskReads) report(req *kringv1.HeartbeatRequest) (busy bool) {
+// report tells the coordinators if the node is disk-bound. It adds the device's work to a report of delays.
+func (d *diskReads) report(req *kringv1.HeartbeatRequest) {
 	waiting := d.waiting()
 	d.meanWaiting += (float64(min(waiting, 4*boundReads)) - d.meanWaiting) / boundSamples // one burst is not enough
 	if d.meanWaiting >= boundReads {
@@ -204,7 +208,19 @@ func (d *diskReads) report(req *kringv1.HeartbeatRequest) (busy bool) {
 			"if the latency is too high, give the node more memory or a faster disk, or add nodes",
 			"waits for its disk: many requests need keys that are not in memory"))
 	}
-	return d.disk.InFlight() >= boundReads
+	passed := time.Since(d.usedAt)
+	if req.Delays == nil || passed <= 0 {
+		return
+	}
+	use := d.disk.Use()
+	req.Delays.Disk = &kringv1.Delays_Disk{
+		Operations:    uint32(float64(use.Operations-d.use.Operations) / passed.Seconds()),
+		Kibibytes:     uint32(float64((use.Bytes-d.use.Bytes)>>10) / passed.Seconds()),
+		BusyPercent:   uint32(100 * (use.Busy - d.use.Busy) / passed),
+		QueuedPercent: uint32(100 * (use.Queued - d.use.Queued) / passed),
+	}
+	req.Delays.Chores = req.Delays.Chores || req.Delays.Disk.QueuedPercent >= choresPercent
+	d.use, d.usedAt = use, d.usedAt.Add(passed)
 }
 
 func (d *diskReads) collectors() []prometheus.Collector {

@@ -67,11 +67,6 @@ func (f slowFile) request(offset, length int64) (wait time.Duration) {
 	return wait
 }
 
-func (f slowFile) Prefetch(offset, length int64) error {
-	f.request(offset, length)
-	return nil
-}
-
 func (f slowFile) ReadAt(b []byte, offset int64) (int, error) {
 	f.fs.bytes.Add(int64(len(b)))
 	<-time.After(f.request(offset, int64(len(b))))

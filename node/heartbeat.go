@@ -90,8 +90,8 @@ func (n *Node) nextHeartbeat(last *lastHeartbeat) *kringv1.HeartbeatRequest {
 	req.Concerns = slices.Concat(req.Concerns, lockConcerns(n.engine.transactions().Locks), settingsConcerns(n.coordinatorsBehind.Load()))
 	req.Concerns = append(req.Concerns, n.overload.concerns(time.Now(), &n.traffic.Meter)...)
 	n.checker.Report(req)
-	n.delays.chores = n.diskReads.report(req) || n.delays.chores
 	n.delays.report(req, n.engine, n.pacer, n.table.Load(), &stats, next.at)
+	n.diskReads.report(req)
 	n.repairer.Report(req, stats.Stats)
 	*last = next
 	return req

@@ -70,7 +70,7 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 	options.Levels[lowestLevel].FilterPolicy = pebble.NoFilterPolicy
 	// Package cold reads ahead, and only while the disk is cold. Pebble's own guesses would read much in vain.
 	options.Local.ReadaheadConfig = objstorageprovider.NewReadaheadConfig()
-	options.Local.ReadaheadConfig.Set(objstorageprovider.FadviseSequential, objstorageprovider.NoReadahead)
+	options.Local.ReadaheadConfig.Set(objstorageprovider.NoReadahead, objstorageprovider.NoReadahead)
 	// Ingested tables are durable at once. By default, they may become durable only with the next flush of the
 	// memtables.
 	options.Experimental.DisableIngestAsFlushable = func() bool { return true }
@@ -150,7 +150,7 @@ func (d *disk) countData(iter *pebble.Iterator, c *Copy) error {
 			err = f.decode(iter.Key(), value)
 		}
 		if err == nil && f.at.separated() {
-			inline, err = d.appendInline(inline[:0], value, f.at)
+			inline, err = appendInline(&d.files, inline[:0], value, f.at)
 			value = inline
 		}
 		if err != nil {

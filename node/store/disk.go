@@ -243,7 +243,7 @@ func (d *disk) load() error {
 	d.log = wal.New(wal.Config{
 		FS: d.options.FS, Dir: d.logDir(), SegmentBytes: d.options.SegmentBytes, Store: id.Store, KeepPast: d.options.HistoryBytes > 0,
 		OnSynced: d.reportSynced, OnFail: d.onFail, OnFile: d.space.ask, OnDamage: d.damage.signal,
-		HasValues: d.files.has, OnValues: d.keepValues, Pacer: d.Pacer(),
+		HasValues: d.files.has, OnValues: d.keepValues, Pacer: d.Pacer(), Disk: d.reads,
 	})
 	if err := d.openPebble(id.Boot == 0); err != nil {
 		return err

@@ -147,7 +147,7 @@ func (s *diskSnapshot) readSpace(dst []Item, maxBytes int, room *itemRoom) (_ []
 				return dst, false, err
 			}
 		}
-		item, err := s.disk.toItem(iter.Key(), value, f.at, room)
+		item, err := s.disk.toItem(&s.ahead, iter.Key(), value, f.at, room)
 		if err != nil {
 			return dst, false, err
 		}

@@ -43,14 +43,14 @@ func (r *itemRoom) take(n int) (taken []byte) {
 //
 // A damaged value must not keep its partition from getting more replicas. So once its repair has failed, its item has a
 // pointer to lostFile, and the receiver tries the repair, too. Older releases would refuse such an item.
-func (d *disk) toItem(dataKey, value []byte, at pointer, room *itemRoom) (item Item, err error) {
+func (d *disk) toItem(values valueSource, dataKey, value []byte, at pointer, room *itemRoom) (item Item, err error) {
 	if err := checkRecord(dataKey, value); err != nil {
 		return Item{}, fmt.Errorf("%w; %s", err, diskio.Advice)
 	}
 	item.Key = appendItemKey(room.take(len(dataKey)), dataKey)
 	if !at.separated() {
 		item.Value = append(room.take(len(value)), value...)
-	} else if item.Value, err = d.appendInline(room.take(len(value)+int(at.length)), value, at); err != nil {
+	} else if item.Value, err = appendInline(values, room.take(len(value)+int(at.length)), value, at); err != nil {
 		if !d.damage.value(at).tried || d.Settings().Level < ring.RepairLevel {
 			return Item{}, err
 		}

@@ -73,7 +73,7 @@ func (r *repairer) fillPage(view *view, s keyspan.Span, page *repair.Page) (err 
 		if err != nil {
 			return diskio.DataError(err)
 		}
-		item, err := r.disk.toItem(iter.Key(), record, f.at, new(itemRoom))
+		item, err := r.disk.toItem(&r.disk.files, iter.Key(), record, f.at, new(itemRoom))
 		if err != nil {
 			return err
 		}

@@ -100,7 +100,7 @@ func spanLength(swaps []swap) int {
 func (r *rewriter) copySpan(swaps []swap) (err error) {
 	files, first := r.files, swaps[0].from
 	r.span = extend(r.span[:0], int(swaps[len(swaps)-1].from.end()-first.offset))
-	if err := files.readAt(r.span, first); err != nil {
+	if err := files.readSpan(r.span, first); err != nil {
 		return err
 	}
 	for _, s := range swaps {

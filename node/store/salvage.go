@@ -179,7 +179,10 @@ func openDamaged(dir string, options Options) (_ *disk, damage error, err error)
 	if d.identity, err = identityOfDamaged(d.options, dir); err != nil {
 		return nil, nil, err
 	}
-	d.log = wal.New(wal.Config{FS: d.options.FS, Dir: d.logDir(), Store: d.identity.Store, Pacer: d.Pacer(), OnFail: func(error) {}})
+	d.log = wal.New(wal.Config{
+		FS: d.options.FS, Dir: d.logDir(), Store: d.identity.Store, Pacer: d.Pacer(), Disk: d.reads,
+		OnFail: func(error) {},
+	})
 	manifestDamage := d.manifest.verify()
 	ignore := func(err error) {
 		if errors.As(err, new(fatalError)) {

@@ -31,7 +31,7 @@ func (s *scan) inParts(count int, pauses bool, read func(part *scan, i int) erro
 		}
 		return firstError(s.effort.stopped, s.effort.spend(work))
 	}
-	return s.disk.reads.EachOfListing(count-first, func(i int) error {
+	return s.disk.reads.Each(count-first, func(i int) error {
 		part := &scan{ScanRange: s.ScanRange, disk: s.disk, chunk: s.chunk, share: s.share}
 		part.effort = &effort{pause: func() error { return spend(pieceOfWork) }}
 		var err error

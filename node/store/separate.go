@@ -150,12 +150,12 @@ func markedFiles(db *pebble.DB) (numbers []uint64, err error) {
 }
 
 // appendInline appends a separated record as if it contained its value. The checksum at its end is zero.
-func (d *disk) appendInline(dst, record []byte, at pointer) ([]byte, error) {
+func appendInline(values valueSource, dst, record []byte, at pointer) ([]byte, error) {
 	head := headOf(record)
 	start := len(dst)
 	dst = append(slices.Grow(dst, len(head)+int(at.length)+crcBytes), head...)
 	dst[start] = formatValue
-	dst, err := d.files.appendValue(dst, at)
+	dst, err := values.appendValue(dst, at)
 	return append(dst, make([]byte, crcBytes)...), err
 }
 

@@ -51,7 +51,7 @@ func TestEarlierGenerationsStayStaged(t *testing.T) {
 			known, err := d.recall(3, generation, []byte("key"), appendDataKey(nil, 3, generation, []byte("key")), &f)
 			require.NoError(t, err)
 			if !known {
-				require.NoError(t, d.read(appendDataKey(nil, 3, generation, []byte("key")), true, &f))
+				require.NoError(t, d.read(appendDataKey(nil, 3, generation, []byte("key")), maxCachedValue, &f))
 			}
 			values = append(values, string(f.Value.Value))
 		}

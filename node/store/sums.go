@@ -145,7 +145,7 @@ func (s *Sums) read(view *view, prefix []byte, r SumRange, tolerate func(error) 
 			if err := ahead.prefetch(view.files, iter); err != nil {
 				return err
 			}
-			value, err = view.files.appendValue(value[:0], f.at)
+			value, err = ahead.appendValue(value[:0], f.at)
 			if err := tolerate(err); err != nil {
 				return err
 			}

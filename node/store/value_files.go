@@ -163,14 +163,23 @@ func extend(b []byte, n int) []byte {
 	return slices.Grow(b, n)[:len(b)+n]
 }
 
-func (f *valueFiles) readAt(b []byte, at pointer) error {
-	if err := f.readStored(b, at); err != nil {
+func (f *valueFiles) readAt(b []byte, at pointer) error { return f.readWith(vfs.File.ReadAt, b, at) }
+
+// readSpan is readAt for a job. b may cover several values.
+func (f *valueFiles) readSpan(b []byte, at pointer) error {
+	return f.readWith(cold.ReadInBackground, b, at)
+}
+
+type fileReader func(f vfs.File, b []byte, offset int64) (int, error)
+
+func (f *valueFiles) readWith(read fileReader, b []byte, at pointer) error {
+	if err := f.readStored(read, b, at); err != nil {
 		return &valueError{at: at, error: err}
 	}
 	return nil
 }
 
-func (f *valueFiles) readStored(b []byte, at pointer) (err error) {
+func (f *valueFiles) readStored(read fileReader, b []byte, at pointer) (err error) {
 	file, handle := f.acquire(at.file)
 	if file == nil {
 		// The error proves damage, unless the reader has no view and finds another pointer when it looks again.
@@ -182,7 +191,7 @@ func (f *valueFiles) readStored(b []byte, at pointer) (err error) {
 			return err
 		}
 	}
-	n, err := handle.ReadAt(b, int64(at.offset))
+	n, err := read(handle, b, int64(at.offset))
 	switch {
 	case n == len(b):
 		return nil

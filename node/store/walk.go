@@ -52,7 +52,7 @@ func walkView(view *view, prefix, from []byte, visit func(key []byte, v *Value) 
 			if err := ahead.prefetch(view.files, iter); err != nil {
 				return err
 			}
-			separated, err = view.files.appendValue(separated[:0], at)
+			separated, err = ahead.appendValue(separated[:0], at)
 			v.Value = separated
 		}
 		if err != nil {

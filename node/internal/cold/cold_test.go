@@ -1,18 +1,13 @@
 package cold
 
 import (
-	"bytes"
 	"errors"
-	"io"
-	"os"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -40,54 +35,6 @@ func TestOnlyFrequentSlowReadsMakeADiskCold(t *testing.T) {
 	})
 }
 
-func TestDepthFollowsTheDisksQueue(t *testing.T) {
-	for readsASecond, want := range map[int]int{100: leastDepth, 1000: 40, 100_000: mostDepth} {
-		d := New(pacer.New())
-		for range 5000 {
-			d.noteMiss(time.Duration(d.Depth()) * time.Second / time.Duration(readsASecond))
-		}
-		require.InDelta(t, want, d.Depth(), 1)
-	}
-}
-
-func TestRealFileReadsTheSameHotAndCold(t *testing.T) {
-	name, content := filepath.Join(t.TempDir(), "table"), bytes.Repeat([]byte("0123456"), 3000)
-	require.NoError(t, os.WriteFile(name, content, 0o600))
-	d := New(pacer.New())
-	fs := d.Observe(vfs.Default).(*observedFS)
-	f, err := fs.Open(name)
-	require.NoError(t, err)
-	for range 2 {
-		b := make([]byte, 5000)
-		n, err := f.ReadAt(b, 3)
-		require.NoError(t, err)
-		require.Equal(t, content[3:5003], b[:n])
-		n, err = f.ReadAt(b, int64(len(content)-10))
-		require.ErrorIs(t, err, io.EOF)
-		require.Equal(t, content[len(content)-10:], b[:n])
-		d.markCold()
-		fs.tellsMisses.Store(false)
-	}
-	require.NoError(t, f.Close())
-}
-
-func TestStreamsReadAheadByTheirPace(t *testing.T) {
-	ahead := func(stride int64, every time.Duration) (most int64) {
-		var s streams
-		for i := range int64(2000) {
-			for _, first := range []int64{0, 1 << 30} { // two streams in one file
-				offset := first + i*stride
-				_, to := s.advance(7, offset, 4000, time.Duration(i)*every)
-				most = max(most, to-offset-4000)
-			}
-		}
-		return most
-	}
-	require.InDelta(t, mostWindow, ahead(4000, 10*time.Microsecond), leastWindow)
-	require.InDelta(t, leastWindow, ahead(4000, time.Second), leastWindow-1)
-	require.Zero(t, ahead(9000, 10*time.Microsecond), "these reads are not sequential")
-}
-
 func TestPoolServesBothEnds(t *testing.T) {
 	var limit atomic.Int64
 	p, order := NewPool(func() int { return int(limit.Load()) }), make(chan int)
@@ -110,7 +57,7 @@ func TestPoolUsesItsLimitAndNoMore(t *testing.T) {
 			all.Done()
 			return nil
 		}
-		p.Go(func() { assert.NoError(t, p.Each(72, 100, read)) })
+		p.Go(func() { assert.NoError(t, p.Each(72, read)) })
 		synctest.Wait()
 		for range 8 {
 			p.Go(func() {
@@ -124,8 +71,8 @@ func TestPoolUsesItsLimitAndNoMore(t *testing.T) {
 
 		var calls atomic.Int64
 		failure := errors.New("failed")
-		require.ErrorIs(t, p.Each(100, 4, func(int) error { calls.Add(1); return failure }), failure)
-		require.LessOrEqual(t, calls.Load(), int64(4))
+		require.ErrorIs(t, p.Each(100, func(int) error { calls.Add(1); return failure }), failure)
+		require.LessOrEqual(t, calls.Load(), int64(8+1))
 	})
 }
 
@@ -182,19 +129,19 @@ func TestTurnsAdmitWhatEndsInTime(t *testing.T) {
 	})
 }
 
-func TestNodesOfAHostDivideTheReadsOfAListing(t *testing.T) {
-	for _, c := range []struct{ nodes, requests, width int }{{1, 100, 16}, {4, 100, 4}, {40, 100, 2}, {4, 0, 48}} {
+func TestJobsLeaveMostOfTheDepthToRequests(t *testing.T) {
+	for _, c := range []struct{ depth, requests, readers int }{{15, 100, 6}, {15, 0, 16}, {1, 100, 2}} {
 		synctest.Test(t, func(t *testing.T) {
 			d := New(pacer.New())
 			d.markCold()
-			d.SetNodesOfHost(c.nodes)
+			d.queue.depth.set(float64(c.depth))
 			d.pacer.UrgentIfIdle() // begins the count of requests
 			for range c.requests {
 				d.pacer.NoteRequest()
 			}
 			began := time.Now()
-			require.NoError(t, d.EachOfListing(96, func(int) error { <-time.After(time.Millisecond); return nil }))
-			require.EqualValues(t, 96/c.width, time.Since(began).Milliseconds(), c)
+			require.NoError(t, d.Each(96, func(int) error { <-time.After(time.Millisecond); return nil }))
+			require.EqualValues(t, 96/c.readers, time.Since(began).Milliseconds(), c)
 		})
 	}
 }

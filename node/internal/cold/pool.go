@@ -123,10 +123,10 @@ func (p *Pool) take() func() {
 	return t.run
 }
 
-// Each calls read for 0 to count-1, in up to width goroutines. After the first error it starts no further call, and
+// Each calls read for 0 to count-1, concurrently. After the first error it starts no further call, and
 // returns that error. The caller reads too, and gets helpers only while the pool has room. So a read may call Each.
-func (p *Pool) Each(count, width int, read func(i int) error) error {
-	g := &group{pool: p, count: count, free: width - 1, read: read}
+func (p *Pool) Each(count int, read func(i int) error) error {
+	g := &group{pool: p, count: count, read: read}
 	g.work(false)
 	g.helpers.Wait()
 	return g.err
@@ -137,7 +137,6 @@ type group struct {
 	pool        *Pool
 	read        func(int) error
 	next, count int
-	free        int // helpers that it may still start
 	helpers     sync.WaitGroup
 	err         error
 }
@@ -160,7 +159,6 @@ func (g *group) work(isHelper bool) {
 		}
 	}
 	if isHelper {
-		g.free++
 		p.running--
 		p.wake()
 	}
@@ -169,8 +167,7 @@ func (g *group) work(isHelper bool) {
 
 func (g *group) recruit() {
 	p := g.pool
-	if g.next < g.count && g.free > 0 && p.running+len(p.waiting) < p.limit() {
-		g.free--
+	if g.next < g.count && p.running+len(p.waiting) < p.limit() {
 		p.running++
 		g.helpers.Go(func() { g.work(true) })
 	}

@@ -1,18 +1,17 @@
 package cold
 
-import (
-	"sync"
-	"time"
-)
+import "sync"
 
 const (
 	streamBits = 13
 	// A stream has at least streamReads adjacent reads. Two random reads are too often adjacent by chance.
 	streamReads = 3
-	// A stream's window is what it reads in windowTime, and at most what it has read so far. So the
-	// thousand slow streams of an export fit into the page cache, and a short stream wastes little.
-	leastWindow, mostWindow = 32 << 10, 2 << 20
-	windowTime              = 200 * time.Millisecond
+	// A stream's run ends if the store makes pauseReads other reads before its next one. A piece would not last so long.
+	pauseReads = 256
+	// A run is long from windowBytes on. Shorter ones read so far ahead into the page cache, which has room for the
+	// thousand slow streams of an export.
+	windowBytes = 32 << 10
+	mostTrust   = 8
 )
 
 // streams finds sequential reads among all reads of a store. Linux follows only one stream for each open file, and
@@ -20,47 +19,65 @@ const (
 type streams struct {
 	mu    sync.Mutex
 	slots []stream // by the hash of next; a collision only ends a stream
+	clock uint64   // counts reads
+	// trust is the number of short runs that get a piece. Each long run adds two. So a job that reads whole partitions
+	// gets a piece at the start of each, and listings of a few keys get none.
+	trust int
 }
 
 type stream struct {
-	next       uint64 // the file and offset at which it continues
-	reads      int
-	first      int64 // offset
-	prefetched int64 // offset of the end
-	began      time.Duration
+	next  uint64 // the file and offset at which it continues
+	reads int
+	run   int    // bytes
+	seen  uint64 // the clock after its last read
 }
 
 func (s *streams) slot(next uint64) *stream {
+	if s.slots == nil {
+		s.slots = make([]stream, 1<<streamBits)
+	}
 	const golden = 0x9E3779B97F4A7C15
 	return &s.slots[next*golden>>(64-streamBits)]
 }
 
-// advance notes a read, and returns the range to prefetch, which may be empty. from is the end of what was prefetched
-// earlier, or offset.
-func (s *streams) advance(file uint64, offset, length int64, now time.Duration) (from, to int64) {
+// begin returns the stream that a read continues, or a new one. The caller passes it to end after the read.
+func (s *streams) begin(file uint64, offset int64) stream {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.slots == nil {
-		s.slots = make([]stream, 1<<streamBits)
-	}
-	one := stream{next: file + uint64(offset), first: offset, began: now}
+	one := stream{next: file + uint64(offset)}
 	if known := s.slot(one.next); known.next == one.next {
 		one, *known = *known, stream{}
 	}
-	one.next += uint64(length)
-	one.reads++
-	from = max(one.prefetched, offset)
-	one.prefetched = from
-	end := offset + length
-	growth := min(1, float64(windowTime)/float64(now-one.began+1))
-	window := min(max(int64(growth*float64(end-one.first)), leastWindow), mostWindow)
-	switch {
-	case one.reads >= streamReads && from < end+window/2:
-		// Streams that overlap end at the same offsets. Otherwise each would add a small read of its own.
-		one.prefetched = (end + window + leastWindow - 1) / leastWindow * leastWindow
-	case length > prefetchAtOnce: // the disk gets all parts of a large read at once
-		one.prefetched = max(from, end)
+	if s.clock-one.seen > pauseReads {
+		one.run = 0
 	}
+	one.reads++
+	return one
+}
+
+func (s *streams) end(one stream, length int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if one.reads >= streamReads && one.run < windowBytes && one.run+length >= windowBytes {
+		s.trust = min(s.trust+2, mostTrust)
+	}
+	s.clock++
+	one.next, one.run, one.seen = one.next+uint64(length), one.run+length, s.clock
 	*s.slot(one.next) = one
-	return from, one.prefetched
+}
+
+// ahead returns how many bytes a stream should read when it misses the page cache.
+func (s *streams) ahead(one stream) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case one.reads >= streamReads && one.run >= windowBytes:
+		return PieceBytes
+	case one.run > 0 && s.trust > 0:
+		s.trust--
+		return PieceBytes
+	case one.reads >= streamReads:
+		return windowBytes
+	}
+	return 0
 }

@@ -130,7 +130,6 @@ func (r *Reader) Costly(ctx context.Context, read func(pause func() error) (stor
 		return store.Scanned{}, err
 	}
 	defer place.Leave()
-	r.node.Disk.SetNodesOfHost(r.nodesOfHost())
 	began, hurries := time.Now(), false
 	deadline, limited := ctx.Deadline()
 	// The count of a large node would time out because of its pauses. So one listing at a time may stop pausing, unless others queue.

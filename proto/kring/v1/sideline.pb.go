@@ -32,6 +32,7 @@ type Delays struct {
 	Chores          bool                   `protobuf:"varint,5,opt,name=chores,proto3" json:"chores,omitempty"`                                            // the node receives copies, compacts its data, or works for a backup or a check
 	MovesCpuPercent uint32                 `protobuf:"varint,6,opt,name=moves_cpu_percent,json=movesCpuPercent,proto3" json:"moves_cpu_percent,omitempty"` // the part of cpu_percent that snapshots have taken, estimated
 	Millicores      uint32                 `protobuf:"varint,7,opt,name=millicores,proto3" json:"millicores,omitempty"`                                    // that the node may use; 0: not reported
+	Disk            *Delays_Disk           `protobuf:"bytes,20,opt,name=disk,proto3" json:"disk,omitempty"`                                                // absent in older releases
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -113,6 +114,13 @@ func (x *Delays) GetMillicores() uint32 {
 		return x.Millicores
 	}
 	return 0
+}
+
+func (x *Delays) GetDisk() *Delays_Disk {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
 }
 
 // Sideline describes a node that is sidelined, or was until recently.
@@ -503,6 +511,75 @@ func (x *SetSidelineResponse) GetSidelining() *Sidelining {
 	return nil
 }
 
+// Disk is the work of the node's device.
+type Delays_Disk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operations    uint32                 `protobuf:"varint,1,opt,name=operations,proto3" json:"operations,omitempty"`                            // a second
+	Kibibytes     uint32                 `protobuf:"varint,2,opt,name=kibibytes,proto3" json:"kibibytes,omitempty"`                              // a second
+	BusyPercent   uint32                 `protobuf:"varint,3,opt,name=busy_percent,json=busyPercent,proto3" json:"busy_percent,omitempty"`       // of the time, the device had an operation
+	QueuedPercent uint32                 `protobuf:"varint,4,opt,name=queued_percent,json=queuedPercent,proto3" json:"queued_percent,omitempty"` // of the time, further operations waited in the node
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Delays_Disk) Reset() {
+	*x = Delays_Disk{}
+	mi := &file_kring_v1_sideline_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Delays_Disk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Delays_Disk) ProtoMessage() {}
+
+func (x *Delays_Disk) ProtoReflect() protoreflect.Message {
+	mi := &file_kring_v1_sideline_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Delays_Disk.ProtoReflect.Descriptor instead.
+func (*Delays_Disk) Descriptor() ([]byte, []int) {
+	return file_kring_v1_sideline_proto_rawDescGZIP(), []int{0, 0}
+}
+
+func (x *Delays_Disk) GetOperations() uint32 {
+	if x != nil {
+		return x.Operations
+	}
+	return 0
+}
+
+func (x *Delays_Disk) GetKibibytes() uint32 {
+	if x != nil {
+		return x.Kibibytes
+	}
+	return 0
+}
+
+func (x *Delays_Disk) GetBusyPercent() uint32 {
+	if x != nil {
+		return x.BusyPercent
+	}
+	return 0
+}
+
+func (x *Delays_Disk) GetQueuedPercent() uint32 {
+	if x != nil {
+		return x.QueuedPercent
+	}
+	return 0
+}
+
 type Delays_Peer struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	NodeId         string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -516,7 +593,7 @@ type Delays_Peer struct {
 
 func (x *Delays_Peer) Reset() {
 	*x = Delays_Peer{}
-	mi := &file_kring_v1_sideline_proto_msgTypes[6]
+	mi := &file_kring_v1_sideline_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -528,7 +605,7 @@ func (x *Delays_Peer) String() string {
 func (*Delays_Peer) ProtoMessage() {}
 
 func (x *Delays_Peer) ProtoReflect() protoreflect.Message {
-	mi := &file_kring_v1_sideline_proto_msgTypes[6]
+	mi := &file_kring_v1_sideline_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,7 +618,7 @@ func (x *Delays_Peer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Delays_Peer.ProtoReflect.Descriptor instead.
 func (*Delays_Peer) Descriptor() ([]byte, []int) {
-	return file_kring_v1_sideline_proto_rawDescGZIP(), []int{0, 0}
+	return file_kring_v1_sideline_proto_rawDescGZIP(), []int{0, 1}
 }
 
 func (x *Delays_Peer) GetNodeId() string {
@@ -583,7 +660,7 @@ var File_kring_v1_sideline_proto protoreflect.FileDescriptor
 
 const file_kring_v1_sideline_proto_rawDesc = "" +
 	"\n" +
-	"\x17kring/v1/sideline.proto\x12\bkring.v1\"\xb7\x03\n" +
+	"\x17kring/v1/sideline.proto\x12\bkring.v1\"\xf3\x04\n" +
 	"\x06Delays\x12+\n" +
 	"\x05peers\x18\x01 \x03(\v2\x15.kring.v1.Delays.PeerR\x05peers\x12\x1f\n" +
 	"\vsync_micros\x18\x02 \x01(\rR\n" +
@@ -595,7 +672,15 @@ const file_kring_v1_sideline_proto_rawDesc = "" +
 	"\x11moves_cpu_percent\x18\x06 \x01(\rR\x0fmovesCpuPercent\x12\x1e\n" +
 	"\n" +
 	"millicores\x18\a \x01(\rR\n" +
-	"millicores\x1a\xb6\x01\n" +
+	"millicores\x12)\n" +
+	"\x04disk\x18\x14 \x01(\v2\x15.kring.v1.Delays.DiskR\x04disk\x1a\x8e\x01\n" +
+	"\x04Disk\x12\x1e\n" +
+	"\n" +
+	"operations\x18\x01 \x01(\rR\n" +
+	"operations\x12\x1c\n" +
+	"\tkibibytes\x18\x02 \x01(\rR\tkibibytes\x12!\n" +
+	"\fbusy_percent\x18\x03 \x01(\rR\vbusyPercent\x12%\n" +
+	"\x0equeued_percent\x18\x04 \x01(\rR\rqueuedPercent\x1a\xb6\x01\n" +
 	"\x04Peer\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -644,7 +729,7 @@ func file_kring_v1_sideline_proto_rawDescGZIP() []byte {
 	return file_kring_v1_sideline_proto_rawDescData
 }
 
-var file_kring_v1_sideline_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_kring_v1_sideline_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_kring_v1_sideline_proto_goTypes = []any{
 	(*Delays)(nil),              // 0: kring.v1.Delays
 	(*Sideline)(nil),            // 1: kring.v1.Sideline
@@ -652,18 +737,20 @@ var file_kring_v1_sideline_proto_goTypes = []any{
 	(*SidelineCommand)(nil),     // 3: kring.v1.SidelineCommand
 	(*SetSidelineRequest)(nil),  // 4: kring.v1.SetSidelineRequest
 	(*SetSidelineResponse)(nil), // 5: kring.v1.SetSidelineResponse
-	(*Delays_Peer)(nil),         // 6: kring.v1.Delays.Peer
+	(*Delays_Disk)(nil),         // 6: kring.v1.Delays.Disk
+	(*Delays_Peer)(nil),         // 7: kring.v1.Delays.Peer
 }
 var file_kring_v1_sideline_proto_depIdxs = []int32{
-	6, // 0: kring.v1.Delays.peers:type_name -> kring.v1.Delays.Peer
-	1, // 1: kring.v1.Sidelining.nodes:type_name -> kring.v1.Sideline
-	1, // 2: kring.v1.SidelineCommand.begin:type_name -> kring.v1.Sideline
-	2, // 3: kring.v1.SetSidelineResponse.sidelining:type_name -> kring.v1.Sidelining
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	7, // 0: kring.v1.Delays.peers:type_name -> kring.v1.Delays.Peer
+	6, // 1: kring.v1.Delays.disk:type_name -> kring.v1.Delays.Disk
+	1, // 2: kring.v1.Sidelining.nodes:type_name -> kring.v1.Sideline
+	1, // 3: kring.v1.SidelineCommand.begin:type_name -> kring.v1.Sideline
+	2, // 4: kring.v1.SetSidelineResponse.sidelining:type_name -> kring.v1.Sidelining
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_kring_v1_sideline_proto_init() }
@@ -687,7 +774,7 @@ func file_kring_v1_sideline_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kring_v1_sideline_proto_rawDesc), len(file_kring_v1_sideline_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

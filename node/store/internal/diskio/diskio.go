@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kringdb/kring/node/internal/cold"
 )
 
 // Package store exports and documents these errors.
@@ -62,7 +64,7 @@ func ReadPrefix(fs vfs.FS, name string, length int64) ([]byte, error) {
 		return nil, err
 	}
 	b := make([]byte, length)
-	n, err := f.ReadAt(b, 0)
+	n, err := cold.ReadInBackground(f, b, 0)
 	if errors.Is(err, io.EOF) {
 		err = nil
 	}

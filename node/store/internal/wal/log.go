@@ -22,6 +22,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
@@ -58,6 +59,7 @@ type Config struct {
 	SegmentBytes int64
 	Store        ring.StoreID // salts the checksums
 	Pacer        *pacer.Pacer // for the creation of files
+	Disk         *cold.Disk   // for Load
 	KeepPast     bool         // Replay keeps the segments before the first needed one (retain.go)
 
 	// OnSynced reports that all records up to a position are durable, or that the log has stopped. Positions count the records

@@ -4,11 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sort"
-	"time"
 
 	"github.com/kringdb/kring/node/entry"
-	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
@@ -17,6 +16,7 @@ type Reading struct {
 	location Location
 	bytes    []byte
 	segment  *segment
+	err      error
 }
 
 // Pin prepares to read payloads. It copies those that are still in memory, and keeps the files of the others from being
@@ -50,45 +50,36 @@ func (l *Log) inMemory(address uint64) *frame {
 }
 
 // Load reads the payloads that Pin has prepared, and releases the files. It checks each payload that it reads from a
-// file.
+// file. The entries of a partition are scattered over the log, so a cold disk gets their reads concurrently.
 func (l *Log) Load(readings []Reading) ([][]byte, error) {
+	failed := l.config.Disk.Each(len(readings), func(i int) error {
+		readings[i].err = readings[i].load()
+		return readings[i].err
+	})
 	out := make([][]byte, len(readings))
-	var failed error
-	prefetched := 0 // readings
-	for i := range readings {
-		r := &readings[i]
+	for i, r := range slices.Backward(readings) { // the caller may use the payloads before the first failure
 		out[i] = r.bytes
-		if r.segment == nil || failed != nil {
-			continue
-		}
-		offset, began := r.segment.offsetOf(r.location.Address()), time.Now()
-		if n, err := r.segment.file.ReadAt(r.bytes, offset); n < len(r.bytes) && (err == nil || errors.Is(err, io.EOF)) {
-			failed = diskio.CorruptAt(r.segment.name, offset, "the file ends within an entry")
-		} else if n < len(r.bytes) {
-			failed = fmt.Errorf("store: read %s at %d: %w", r.segment.name, offset, err)
-		} else if err := entry.Verify(r.bytes); err != nil {
-			failed = diskio.CorruptAt(r.segment.name, offset, err.Error())
-		}
-		if failed != nil {
-			failed = &ReadError{r.segment.number, i, failed}
-		} else if i+1 >= prefetched && time.Since(began) > slowRead {
-			prefetched = min(i+1+entriesAhead, len(readings))
-			prefetch(readings[i+1 : prefetched])
+		if r.err != nil {
+			failed = &ReadError{r.segment.number, i, r.err}
 		}
 	}
 	return out, l.unpin(readings, failed)
 }
 
-// The entries of a partition are scattered over the log, so each needs a read of its own. After a read that has taken
-// longer than slowRead, Load prefetches the next entriesAhead.
-const slowRead, entriesAhead = 200 * time.Microsecond, 64
-
-func prefetch(readings []Reading) {
-	for i := range readings {
-		if r := &readings[i]; r.segment != nil {
-			cold.Prefetch(r.segment.file, r.segment.offsetOf(r.location.Address()), int64(len(r.bytes)))
-		}
+func (r *Reading) load() error {
+	if r.segment == nil {
+		return nil
 	}
+	offset := r.segment.offsetOf(r.location.Address())
+	if n, err := r.segment.file.ReadAt(r.bytes, offset); n < len(r.bytes) && (err == nil || errors.Is(err, io.EOF)) {
+		return diskio.CorruptAt(r.segment.name, offset, "the file ends within an entry")
+	} else if n < len(r.bytes) {
+		return fmt.Errorf("store: read %s at %d: %w", r.segment.name, offset, err)
+	}
+	if err := entry.Verify(r.bytes); err != nil {
+		return diskio.CorruptAt(r.segment.name, offset, err.Error())
+	}
+	return nil
 }
 
 func (l *Log) unpin(readings []Reading, err error) error {

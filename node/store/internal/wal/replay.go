@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
-	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
@@ -133,8 +132,6 @@ func (s *segmentFiles) open(number uint64) (*segment, error) {
 
 // readFirst returns the first bytes of the file, with zeros after its end.
 func (s *segment) readFirst(size int64) ([]byte, error) {
-	defer withoutReadahead(s.file)()
-	cold.Prefetch(s.file, 0, size) // the disk gets all parts at once
 	file := make([]byte, size)
 	if _, err := s.file.ReadAt(file, 0); err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("store: read %s: %w", s.name, err)

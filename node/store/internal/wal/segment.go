@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
@@ -85,7 +86,7 @@ const zeroBytes = 4 << 10
 
 // While no goroutine waits for a new file, it is synced in pieces of calmBytes, with pauses between them. If all 16 MiB
 // were synced at once, every other sync on that disk would wait for 100 ms (BenchmarkSyncWhileFileIsMade).
-const calmBytes = 64 << 10
+const calmBytes = cold.PieceBytes
 
 // create creates a file of size bytes, written and synced, so that later syncs write data only. If that fails, create
 // removes the file. While no goroutine waits for the file, create pauses for as long as it works. This leaves the disk

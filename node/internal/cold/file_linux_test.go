@@ -1,0 +1,73 @@
+//go:build linux && (amd64 || arm64)
+
+package cold
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"github.com/kringdb/kring/node/internal/pacer"
+)
+
+// realTable returns a file in the page cache. evict removes it from there.
+func realTable(t *testing.T, direct bool) (f *file, content []byte, evict func()) {
+	name, content := filepath.Join(t.TempDir(), "1.sst"), randomBytes(t, 16*PieceBytes+77)
+	require.NoError(t, os.WriteFile(name, content, 0o600))
+	opened, err := New(pacer.New()).Observe(vfs.Default).Open(name)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, opened.Close()) })
+	f = opened.(*file)
+	f.fs.readsDirectly.Store(direct)
+	return f, content, func() {
+		require.NoError(t, f.Sync())
+		require.NoError(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+		if f.cached(0, len(content)) {
+			t.Skip("this file system has no device")
+		}
+		f.fs.disk.markCold()
+	}
+}
+
+func TestAnyReadOfARealFile(t *testing.T) {
+	for _, direct := range []bool{true, false} {
+		f, content, evict := realTable(t, direct)
+		requireAnyRead(t, f, content, evict)
+	}
+}
+
+func TestCachedFilesNeverMakeADiskCold(t *testing.T) {
+	for _, withoutWait := range []bool{true, false} {
+		f, content, _ := realTable(t, true)
+		f.fs.readsWithoutWait.Store(withoutWait) // that call fails at the end of the file, as it does at a lock
+		requireAnyRead(t, f, content, func() { f.fs.disk.evidence.Store(mostEvidence) })
+		_, err := f.ReadAt(make([]byte, 2), int64(len(content)-1))
+		require.Error(t, err)
+		require.EqualValues(t, mostEvidence, f.fs.disk.evidence.Load(), "no read is judged by its time")
+		require.False(t, f.fs.disk.Cold())
+		require.Zero(t, f.fs.disk.Use())
+	}
+}
+
+func TestSequentialReadsLeaveThePageCacheAsItIs(t *testing.T) {
+	for _, direct := range []bool{true, false} {
+		f, content, evict := realTable(t, direct)
+		evict()
+		const hot = 5*PieceBytes + 9000
+		b := make([]byte, blockBytes)
+		_, err := f.ReadAt(b, hot)
+		for offset := 0; offset+blockBytes < len(content) && err == nil; offset += blockBytes {
+			_, err = f.ReadAt(b, int64(offset))
+		}
+		require.NoError(t, err)
+		require.InDelta(t, len(content)/PieceBytes+3, f.fs.disk.Use().Operations, 3)
+		require.True(t, f.cached(hot, blockBytes))
+		cached := slices.DeleteFunc(f.pages.states(nil, f.Fd(), 0, len(content)), absent)
+		require.Less(t, len(cached)*int(pageBytes), len(content)/4)
+	}
+}

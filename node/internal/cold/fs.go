@@ -1,0 +1,60 @@
+package cold
+
+import (
+	"strings"
+	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// Observe returns a file system whose files reach the device through the queue of d.
+func (d *Disk) Observe(fs vfs.FS) vfs.FS {
+	// System calls on a descriptor would bypass any other file system, such as one that injects faults.
+	o := &observedFS{FS: fs, disk: d, native: hasSystemCalls && fs == vfs.Default}
+	o.readsWithoutWait.Store(o.native)
+	o.readsDirectly.Store(o.native)
+	return o
+}
+
+type observedFS struct {
+	vfs.FS
+	disk                            *Disk
+	native                          bool
+	readsWithoutWait, readsDirectly atomic.Bool // until the file system refuses
+}
+
+// Unwrap returns the underlying file system. Pebble looks for it.
+func (o *observedFS) Unwrap() vfs.FS { return o.FS }
+
+func (o *observedFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := o.FS.Open(name, options...)
+	if err != nil {
+		return nil, err
+	}
+	return o.wrap(f, name), nil
+}
+
+// OpenReadWrite opens a file of the log.
+func (o *observedFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := o.FS.OpenReadWrite(name, c, options...)
+	if err != nil {
+		return nil, err
+	}
+	return &logFile{file: o.wrap(f, name)}, nil
+}
+
+// Create creates a file that is written in the background.
+func (o *observedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := o.FS.Create(name, c)
+	if err != nil || !o.native && f.Fd() != vfs.InvalidFd { // there, writing a piece back could take a full sync
+		return f, err
+	}
+	return &newFile{File: f, fs: o}, nil
+}
+
+func (o *observedFS) wrap(f vfs.File, name string) *file {
+	wrapped := &file{File: f, fs: o, id: xxhash.Sum64String(name)}
+	wrapped.keepsPieces.Store(strings.HasSuffix(name, ".sst"))
+	return wrapped
+}

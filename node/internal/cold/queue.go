@@ -1,0 +1,139 @@
+package cold
+
+import (
+	"sync"
+	"time"
+)
+
+// class is the priority of an operation.
+type class uint8
+
+const (
+	ofLog      class = iota // never waits
+	ofRequests              // and other random reads; Disk.Each limits those of jobs
+	ofBackground
+	classes
+)
+
+// requestsShare is how many slots requests get for each slot of background work, while both wait.
+const requestsShare = 2
+
+// operation is one read, write or sync of the device.
+type operation struct {
+	class class
+	write bool
+	bytes int
+
+	admitted chan struct{}
+	load     int  // the slots in use at its start, with its own
+	alone    bool // the device's queue was as short as it gets
+}
+
+// slots returns the weight of an operation. A piece takes volumes one to six times as long as a block.
+func (o *operation) slots() int { return 1 + min(o.bytes, PieceBytes)/(PieceBytes/2) }
+
+// Use is what the device has done since the start.
+type Use struct {
+	Operations, Bytes uint64
+	Busy              time.Duration // with at least one operation in progress
+	Queued            time.Duration // with at least one operation waiting in the node
+}
+
+// queue keeps operations in the node until the device has room, because the device serves them in the order of their
+// arrival. Each waiting operation blocks its goroutine, which bounds the queue.
+type queue struct {
+	mu      sync.Mutex
+	depth   depth
+	waiting [classes][]*operation
+	running [classes]int
+	load    int // slots in use
+	owed    int // slots that requests get before the next background operation
+	use     Use
+	changed time.Time
+}
+
+// enter waits until the device may get o. The caller must then call leave.
+func (q *queue) enter(o *operation) {
+	q.mu.Lock()
+	q.advance()
+	if o.class == ofLog {
+		q.start(o)
+		q.mu.Unlock()
+		return
+	}
+	o.admitted = make(chan struct{})
+	q.waiting[o.class] = append(q.waiting[o.class], o)
+	q.dispatch()
+	q.mu.Unlock()
+	<-o.admitted
+}
+
+// leave ends an operation that the device has served in the given time; 0: it has not reached the device.
+func (q *queue) leave(o *operation, took time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.advance()
+	q.running[o.class]--
+	q.load -= o.slots()
+	if took > 0 {
+		q.use.Operations += uint64(max((o.bytes+PieceBytes-1)/PieceBytes, 1))
+		q.use.Bytes += uint64(o.bytes)
+		if o.class != ofLog {
+			q.depth.note(o, took)
+		}
+	}
+	q.dispatch()
+}
+
+// dispatch starts waiting operations. The class whose turn it is may always have one in progress, and so may requests.
+// So neither the log nor a stuck write blocks all reads.
+func (q *queue) dispatch() {
+	for {
+		requests := len(q.waiting[ofRequests]) > 0
+		next := ofRequests
+		if len(q.waiting[ofBackground]) > 0 && (!requests || q.owed == 0) {
+			next = ofBackground
+		} else if !requests {
+			return
+		}
+		limit := q.depth.limit(q.changed)
+		if q.load >= limit && q.running[next] > 0 {
+			if !requests || q.running[ofRequests] > 0 {
+				return
+			}
+			next = ofRequests
+		}
+		o := q.waiting[next][0]
+		q.waiting[next] = q.waiting[next][1:]
+		if next == ofBackground {
+			q.owed = requestsShare * o.slots()
+		} else {
+			q.owed = max(q.owed-o.slots(), 0)
+		}
+		others := q.running[ofRequests] + q.running[ofBackground]
+		o.alone = others == 0 || others == 1 && limit == 1
+		if o.alone {
+			q.depth.noteDrained(q.changed)
+		}
+		q.start(o)
+		close(o.admitted)
+	}
+}
+
+func (q *queue) start(o *operation) {
+	q.running[o.class]++
+	q.load += o.slots()
+	o.load = q.load
+}
+
+// advance counts the time since the last change.
+func (q *queue) advance() {
+	now := time.Now()
+	if q.load > 0 {
+		q.use.Busy += now.Sub(q.changed)
+	}
+	if len(q.waiting[ofRequests])+len(q.waiting[ofBackground]) > 0 {
+		q.use.Queued += now.Sub(q.changed)
+	}
+	q.changed = now
+}

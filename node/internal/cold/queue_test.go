@@ -1,0 +1,146 @@
+package cold
+
+import (
+	"fmt"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/volume"
+	"github.com/kringdb/kring/node/internal/pacer"
+)
+
+// rig is a queue in front of a volume.
+type rig struct {
+	*Disk
+	volume volume.Volume
+}
+
+// served is the outcome of a load.
+type served struct {
+	used, background float64       // shares: of the nearer limit, and of the slots
+	sync             time.Duration // the 95th percentile
+}
+
+// load runs the log, callers that read so many bytes, and writers of pieces. It measures after the first second.
+func (r *rig) load(l volume.Limits, callers, bytes, writers int) (s served) {
+	const seconds = 3
+	r.volume.Limit(l)
+	measured := time.Now().Add(time.Second)
+	var all sync.WaitGroup
+	var mu sync.Mutex
+	var slots [classes]float64
+	var syncs []time.Duration
+	repeat := func(like operation, pause time.Duration) {
+		for ; time.Since(measured) < seconds*time.Second; <-time.After(pause) {
+			o, asked := like, time.Now()
+			r.queue.enter(&o)
+			began := time.Now()
+			r.volume.Read(o.bytes)
+			r.queue.leave(&o, time.Since(began))
+			mu.Lock()
+			if began.After(measured) && time.Since(measured) < seconds*time.Second {
+				slots[o.class] += float64(o.slots())
+				if o.class == ofLog {
+					syncs = append(syncs, time.Since(asked))
+				}
+			}
+			mu.Unlock()
+		}
+	}
+	all.Go(func() { repeat(operation{class: ofLog, bytes: 4096}, 10*time.Millisecond) })
+	for range callers {
+		all.Go(func() { repeat(operation{class: ofRequests, bytes: bytes}, 0) })
+	}
+	for range writers {
+		all.Go(func() { repeat(operation{class: ofBackground, write: true, bytes: PieceBytes}, 0) })
+	}
+	<-time.After(time.Second)
+	before := r.volume.Totals()
+	<-time.After(seconds * time.Second)
+	after := r.volume.Totals()
+	all.Wait()
+	slices.Sort(syncs)
+	s.used = float64(after.Reads-before.Reads) / float64(seconds*l.Operations)
+	s.used = max(s.used, float64(after.ReadBytes-before.ReadBytes)/float64(seconds*l.Bytes))
+	s.background, s.sync = slots[ofBackground]/(slots[ofBackground]+slots[ofRequests]), syncs[len(syncs)*95/100]
+	return s
+}
+
+// One queue meets all volumes in turn, so it must also follow limits that fall and rise.
+func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
+	const ms = time.Millisecond
+	for _, load := range []struct{ callers, bytes, writers int }{
+		{64, 4096, 0}, {64, 100 << 10, 0}, {0, 0, 16}, {64, 4096, 16},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &rig{Disk: New(pacer.New())}
+			for _, c := range []struct {
+				operations, bytes int
+				latency, sync     time.Duration
+			}{
+				{3000, 125e6, ms, 15 * ms}, {120, 25e6, 2 * ms, 60 * ms}, {500, 100e6, 2 * ms, 35 * ms},
+				{3000, 20e6, ms, 60 * ms}, {2000, 200e6, 10 * ms, 30 * ms}, {4000, 500e6, ms / 10, 25 * ms},
+			} {
+				limits := volume.Limits{Operations: c.operations, Bytes: c.bytes, Latency: c.latency}
+				s, name := r.load(limits, load.callers, load.bytes, load.writers), fmt.Sprint(load, limits)
+				assert.Greater(t, s.used, 0.85, name)
+				assert.Less(t, s.sync, c.sync, name)
+				if load.callers > 0 && load.writers > 0 {
+					assert.InDelta(t, 1./3, s.background, 0.05, name)
+				}
+			}
+		})
+	}
+}
+
+func TestAStuckOperationBlocksNoOtherClass(t *testing.T) {
+	for stuck := range classes {
+		synctest.Test(t, func(t *testing.T) {
+			q := &New(pacer.New()).queue
+			q.depth.set(1)
+			q.enter(&operation{class: stuck})
+			for c := range classes {
+				if c != stuck {
+					q.enter(&operation{class: c})
+				}
+			}
+			require.Equal(t, [classes]int{1, 1, 1}, q.running)
+		})
+	}
+}
+
+func TestANewFileReachesTheDeviceInPieces(t *testing.T) {
+	var v volume.Volume
+	var failure error
+	faulty := errorfs.Wrap(v.Files(vfs.NewMem()), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileSyncTo {
+			return failure
+		}
+		return nil
+	}))
+	f, err := New(pacer.New()).Observe(faulty).Create("table", vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	write := func() {
+		for range 3 * PieceBytes / 4096 {
+			_, err := f.Write(make([]byte, 4096))
+			require.NoError(t, err)
+		}
+	}
+	write()
+	require.Equal(t, volume.Totals{Writes: 3, WrittenBytes: 3 * PieceBytes}, v.Totals())
+	require.NoError(t, f.Sync())
+	failure = syscall.EIO
+	write()
+	failure = nil
+	require.ErrorIs(t, f.SyncData(), syscall.EIO, "the device reports a lost piece only once")
+	require.ErrorIs(t, f.Close(), syscall.EIO)
+}
