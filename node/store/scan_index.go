@@ -2,9 +2,12 @@ package store
 
 import (
 	"context"
+	"sync"
 	"unsafe"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
+	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
 	"github.com/kringdb/kring/ring"
 )
@@ -66,7 +69,47 @@ func (x *indexer) learn(ctx context.Context) error {
 			}
 			return err
 		})
-	})
+	}, &sweeper{Disk: d.reads, store: d, effort: effort})
 	d.cache.limit(d.options.ValueCacheBytes - int64(d.index.Bytes()))
 	return err
+}
+
+// sweeper implements rangeindex.Sweeper for one round.
+type sweeper struct {
+	*cold.Disk
+	store *disk
+
+	mu     sync.Mutex
+	effort *effort // of all partitions
+}
+
+// SeekBytes assumes that a seek on a cold disk takes one operation.
+func (w *sweeper) SeekBytes() int {
+	if w.Cold() {
+		return cold.PieceBytes
+	}
+	return 0
+}
+
+func (w *sweeper) spend(work int) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.effort.spend(work)
+}
+
+func (w *sweeper) Keys(l rangeindex.Listing, visit func(key string, bytes int) bool) error {
+	s := &scan{ScanRange: ScanRange{Reverse: l.Reverse}, disk: w.store}
+	s.effort = &effort{done: w.effort.done, pause: func() error { return w.spend(pieceOfWork) }}
+	err := s.run(func() rangeindex.Listing { return l }, func() error {
+		return s.each(&s.sources[0], func(dataKey, record []byte) (_ bool, err error) {
+			if record == nil {
+				if record, err = s.iter.ValueAndErr(); err != nil {
+					return false, diskio.DataError(err)
+				}
+			}
+			key := dataKey[dataKeyPrefixBytes:]
+			return visit(unsafe.String(unsafe.SliceData(key), len(key)), len(key)+len(record)), nil
+		})
+	})
+	return firstError(err, w.spend(s.effort.work))
 }

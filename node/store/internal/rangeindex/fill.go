@@ -27,6 +27,8 @@ type filler struct {
 	waste    int      // seeks in vain since it began
 	wasteful *Listing // the subject of the next round; nil: none is due
 
+	sweptInVain bool // the next round is no sweep
+
 	// A key that is put during a round may be missing from what the round reads. So the round adds these keys at its end.
 	reading  *Range // nil: there is no round
 	arrivals entries
@@ -68,8 +70,8 @@ func (x *Index) noteArrival(id ring.PartitionID, key string) {
 type Source func(l Listing, keys int, visit func(id ring.PartitionID, key string) bool) error
 
 // Fill runs a round if one is due. The round reads the keys on both sides of the place where a wasteful listing began. Only one
-// goroutine may call Fill. It returns the error of source.
-func (x *Index) Fill(source Source) error {
+// goroutine may call Fill. It returns the error of the store.
+func (x *Index) Fill(source Source, sweeper Sweeper) error {
 	partitions, wasteful, round := x.begin()
 	if wasteful == nil {
 		return nil
@@ -82,17 +84,22 @@ func (x *Index) Fill(source Source) error {
 	var found entries
 	var err error
 	whole := leaf{Range: *x.reading, round: round}
-	if atEnd := wasteful.Reverse && wasteful.To == ""; atEnd || before.From < before.To {
+	atEnd := wasteful.Reverse && wasteful.To == ""
+	var earlier *Range
+	if atEnd || before.From < before.To {
+		earlier = &before.Range
+	}
+	if a, ok := x.allowance(sweeper, len(partitions)); ok {
+		return x.sweep(sweeper, a, whole, partitions, earlier)
+	}
+	if earlier != nil {
 		whole.From, err = found.read(source, before)
 		slices.Reverse(found.list)
-		if atEnd {
-			return x.end(whole, found.list, err)
-		}
 	}
-	if err == nil && after.endsAfter(after.From) {
+	if err == nil && !atEnd && after.endsAfter(after.From) {
 		whole.To, err = found.read(source, after)
 	}
-	return x.end(whole, found.list, err)
+	return x.end(whole.Range, func(early []entry) []*leaf { return pack(whole, append(found.list, early...)) }, err)
 }
 
 // read adds the first keys of a listing. It returns the far end of the range of which it has all keys.
@@ -171,25 +178,25 @@ func (x *Index) widen(r Range, round uint64) (wide Range) {
 	return wide
 }
 
-// end ends a round. Unless it has failed, the keys that it has found replace all leaves in the range of whole.
-func (x *Index) end(whole leaf, found []entry, failure error) error {
+// end ends a round. Unless it has failed, the leaves of its keys and of early arrivals replace all others in whole.
+func (x *Index) end(whole Range, leavesWith func(early []entry) []*leaf, failure error) error {
 	var leaves []*leaf
 	if failure == nil {
 		// Applies wait for the lock, so only the keys that arrive from now on are added under it.
 		x.mu.Lock()
-		early := x.takeArrivals(whole.Range)
+		early := x.takeArrivals(whole)
 		x.mu.Unlock()
-		leaves = pack(whole, append(found, early...))
+		leaves = leavesWith(early)
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	late := x.takeArrivals(whole.Range)
+	late := x.takeArrivals(whole)
 	x.reading, x.waste, x.wasteful = nil, 0, nil
 	if failure != nil || x.room < 0 {
 		return failure
 	}
 	var replaced []*leaf
-	x.each(whole.Range, false, func(l *leaf) bool { replaced = append(replaced, l); return true })
+	x.each(whole, false, func(l *leaf) bool { replaced = append(replaced, l); return true })
 	for _, l := range replaced {
 		x.remove(l)
 	}

@@ -21,6 +21,8 @@ type world struct {
 	origins    []Origin
 	partitions []ring.PartitionID
 	during     func() // runs after a round has taken its keys; nil: nothing
+	seekBytes  int
+	swept      int // keys
 }
 
 func newWorld(partitions, maxBytes int) *world {
@@ -79,6 +81,30 @@ func (w *world) source(l Listing, _ int, visit func(ring.PartitionID, string) bo
 	return nil
 }
 
+const recordBytes = 100
+
+func (w *world) SeekBytes() int { return w.seekBytes }
+
+func (w *world) Each(count int, read func(int) error) (err error) {
+	for i := 0; i < count && err == nil; i++ {
+		err = read(i)
+		if w.during != nil && i == count/2 {
+			w.during()
+		}
+	}
+	return err
+}
+
+func (w *world) Keys(l Listing, visit func(string, int) bool) error {
+	for _, e := range w.within(l) {
+		w.swept++
+		if !visit(e.prefix, recordBytes) {
+			break
+		}
+	}
+	return nil
+}
+
 // list checks what Find says about a listing, lets the index learn, and returns the number of seeks.
 func (w *world) list(t *testing.T, l Listing, keys int) (seeks int) {
 	t.Helper()
@@ -94,7 +120,7 @@ func (w *world) list(t *testing.T, l Listing, keys int) (seeks int) {
 		require.Equal(t, want, found, "keys of %q are missing", part.Range)
 	}
 	w.NoteWastedSeeks(Listing{l.Partitions, part.Range, l.Reverse}, len(part.Partitions), min(len(found), keys))
-	require.NoError(t, w.Fill(w.source))
+	require.NoError(t, w.Fill(w.source, w))
 	return len(part.Partitions)
 }
 
@@ -122,6 +148,9 @@ func TestFindNeverLacksAPartition(t *testing.T) {
 			}
 		}
 		write(8000)
+		if seed%4 == 0 {
+			w.seekBytes = int(1+seed) * recordBytes
+		}
 		w.during = func() { write(40) }
 		for range 400 {
 			switch r.IntN(40) {
@@ -194,6 +223,49 @@ func TestSeeksAndMemoryForAnyShapeAndSize(t *testing.T) {
 	}
 }
 
+func TestASweepLearnsWhatTheWasteHasPaidFor(t *testing.T) {
+	const partitions, keys = 64, 20_000
+	for name, c := range map[string]struct{ seekKeys, maxBytes, least, most int }{
+		"all keys":      {500, 1 << 20, 100, 100},
+		"little waste":  {40, 1 << 20, 40, 70},
+		"little memory": {500, 72 << 10, 40, 80},
+		"a warm disk":   {0, 1 << 20, 10, 25},
+	} {
+		w := newWorld(partitions, c.maxBytes)
+		w.seekBytes = c.seekKeys * recordBytes
+		for i := range keys {
+			w.put(fmt.Sprintf("%05d", i))
+		}
+		w.during = func() { w.put("10000 arrives") }
+		for w.round == 0 {
+			require.Zero(t, w.swept, name)
+			w.list(t, w.prefix("10000"), 10)
+		}
+		percent := 0
+		for i := 0; i < keys; i += 10 {
+			l := w.prefix(fmt.Sprintf("%04d", i/10))
+			part := w.Find(l, 100)
+			require.Len(t, w.within(part), len(w.within(l)), name)
+			if i%(keys/100) == 0 && len(part.Partitions) < partitions {
+				percent++
+			}
+		}
+		require.True(t, c.least <= percent && percent <= c.most, "%s: the index knows %d%%", name, percent)
+	}
+}
+
+func TestAnOrdinaryRoundFollowsASweepInVain(t *testing.T) {
+	w := newWorld(64, 1<<20)
+	w.seekBytes = 10 * recordBytes
+	for i := range 5000 {
+		w.put(fmt.Sprintf("a/{tag}/%05d", i))
+	}
+	for w.round < 2 {
+		require.Equal(t, 64, w.list(t, w.prefix("b/"), 10))
+	}
+	require.Zero(t, w.list(t, w.prefix("b/"), 10))
+}
+
 func TestNewKeysStayCheap(t *testing.T) {
 	w := newWorld(341, 1<<20)
 	for user := range 3000 {
@@ -254,7 +326,7 @@ func TestAFailedRoundTeachesNothing(t *testing.T) {
 	learn := func(source Source) error {
 		w.Find(l, 10)
 		w.NoteWastedSeeks(l, 10*len(l.Partitions), 0)
-		return w.Fill(source)
+		return w.Fill(source, w)
 	}
 	require.ErrorIs(t, learn(func(Listing, int, func(ring.PartitionID, string) bool) error { return errRead }), errRead)
 	require.Equal(t, l, w.Find(l, 10))
@@ -280,7 +352,7 @@ func BenchmarkAdd(b *testing.B) {
 		w.Find(w.prefix("user/"), 1)
 		w.NoteWastedSeeks(w.prefix("user/"), 341, 0)
 	}
-	require.NoError(b, w.Fill(w.source))
+	require.NoError(b, w.Fill(w.source, w))
 	for b.Loop() {
 		n := r.IntN(500_000)
 		key = fmt.Appendf(key[:0], "user/%07d/field%d", n/4, n%4)
