@@ -150,11 +150,15 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 			b = choresBar
 		}
 		receives := own.moves.above(win.reports, 1) >= win.over-1
-		if f, _ := c.ask(id, b, win); f != nil && (!receives || !f.queued) {
+		f, _ := c.ask(id, b, win)
+		if f != nil && f.cause == causeDisk && c.fillsOwnDisk(id, win) {
+			continue
+		}
+		if f != nil && (!receives || !f.queued) {
 			return f
 		}
 	}
-	return nil
+	return c.weakDisk(id)
 }
 
 // stillIll reports whether a sidelined node is still slow. measured is false if no node can tell.
