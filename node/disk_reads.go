@@ -23,9 +23,10 @@ import (
 
 const (
 	protocolReaders = 32 // of the log and of locks
-	requestWidth    = 32 // concurrent reads of one request in one partition
 	// A node is disk-bound while so many reads of requests wait on average, over about boundSamples heartbeats.
 	boundReads, boundSamples = 4, 16
+	// Reads and background work explain slower syncs if they wait for the device for so much of the time.
+	choresPercent = 10
 )
 
 // errNotInMemory means that a read would have to wait for the disk.
@@ -36,6 +37,8 @@ type coldStore interface {
 	Disk() *cold.Disk
 	// InMemory is Get or Head without a read of a file. If known is false, the other results mean nothing.
 	InMemory(p ring.PartitionID, key []byte, withValue bool) (v store.Value, size int, found, known bool)
+	// GetUpTo is Get for a value of up to most bytes, and Head for a longer one.
+	GetUpTo(p ring.PartitionID, key []byte, most int) (v store.Value, size int, found bool, err error)
 }
 
 // diskReads runs the reads that may wait for the disk.
@@ -46,7 +49,10 @@ type diskReads struct {
 	protocol *cold.Pool // so that applies and replication never queue behind clients
 	refused  atomic.Uint64
 
-	meanWaiting float64 // used only by heartbeats
+	// Only heartbeats use these.
+	meanWaiting float64
+	use         cold.Use // at the last report of delays
+	usedAt      time.Time
 }
 
 func newDiskReads(s coldStore, p *pacer.Pacer) *diskReads {
@@ -54,7 +60,8 @@ func newDiskReads(s coldStore, p *pacer.Pacer) *diskReads {
 	if s != nil {
 		d.store, d.disk = s, s.Disk()
 	}
-	d.requests = cold.NewPool(d.disk.Depth)
+	d.requests = cold.NewPool(d.disk.Readers)
+	d.use, d.usedAt = d.disk.Use(), time.Now()
 	return d
 }
 
@@ -105,7 +112,9 @@ func (d *diskReads) readLater(n *Node, r *request, arrived replica.Time) {
 			r.refuse(d.refuse())
 			return
 		}
-		n.read(n.disk(), r, req)
+		claim := d.disk.Claim(replica.MaxReadBytes)
+		n.read(n.disk().within(claim), r, req)
+		claim.Release() // the value now counts as in flight
 		n.ask(&frameWork{reads: []replica.Read{r.readEvent(req, at, until)}})
 	})
 }
@@ -119,12 +128,46 @@ func (e *engine) startLoads() {
 			pool = e.reader.reads.requests
 		}
 		pool.Go(func() {
-			l.Run(&e.reader)
+			claim := e.reader.reads.disk.Claim(replica.MaxReadBytes)
+			defer claim.Release() // the protocol then counts the values
+			l.Run(new(e.reader.within(claim)))
 			e.step(l)
 		})
 	}
 	clear(out.Loads)
 	out.Loads = out.Loads[:0]
+}
+
+// within returns a reader that adds all its values to a claim.
+func (d diskReader) within(claim *cold.Claim) diskReader {
+	if d.reads.store != nil {
+		d.store = claimingStore{d.store, d.reads.store, claim}
+	}
+	return d
+}
+
+// claimingStore claims the memory of a large value before it reads that value.
+type claimingStore struct {
+	store.Store
+	sized coldStore
+	claim *cold.Claim
+}
+
+func (s claimingStore) Get(p ring.PartitionID, key []byte) (store.Value, bool, error) {
+	if !s.sized.Disk().Cold() { // the request reads one value after the other
+		return s.Store.Get(p, key)
+	}
+	for claimed := 0; ; { // a third attempt needs a write that has made the value longer
+		most := max(claimed, cold.FreeBytes)
+		v, size, found, err := s.sized.GetUpTo(p, key, most)
+		if size > claimed && !s.claim.Add(size-claimed) {
+			return store.Value{}, false, replica.ErrReadTooLarge
+		}
+		if size <= most {
+			return v, found, err
+		}
+		claimed = size
+	}
 }
 
 // withoutWaits returns a reader that fails with errNotInMemory where it would probably wait for the disk.
@@ -150,15 +193,14 @@ func (d diskReader) get(p ring.PartitionID, key []byte, withValue bool) (store.V
 
 // Each lets the protocol read the keys of one request concurrently.
 func (d diskReader) Each(count int, read func(i int) error) error {
-	width := 1
-	if d.reads.disk.Cold() {
-		width = requestWidth
+	if !d.reads.disk.Cold() {
+		return d.reads.disk.Each(count, read)
 	}
-	return d.reads.requests.Each(count, width, read)
+	return d.reads.requests.Each(count, read)
 }
 
-// report tells the coordinators if the node is disk-bound. busy means that its reads explain slower syncs.
-func (d *diskReads) report(req *kringv1.HeartbeatRequest) (busy bool) {
+// report tells the coordinators if the node is disk-bound. It adds the device's work to a report of delays.
+func (d *diskReads) report(req *kringv1.HeartbeatRequest) {
 	waiting := d.waiting()
 	d.meanWaiting += (float64(min(waiting, 4*boundReads)) - d.meanWaiting) / boundSamples // one burst is not enough
 	if d.meanWaiting >= boundReads {
@@ -166,7 +208,19 @@ func (d *diskReads) report(req *kringv1.HeartbeatRequest) (busy bool) {
 			"if the latency is too high, give the node more memory or a faster disk, or add nodes",
 			"waits for its disk: many requests need keys that are not in memory"))
 	}
-	return d.disk.InFlight() >= boundReads
+	passed := time.Since(d.usedAt)
+	if req.Delays == nil || passed <= 0 {
+		return
+	}
+	use := d.disk.Use()
+	req.Delays.Disk = &kringv1.Delays_Disk{
+		Operations:    uint32(float64(use.Operations-d.use.Operations) / passed.Seconds()),
+		Kibibytes:     uint32(float64((use.Bytes-d.use.Bytes)>>10) / passed.Seconds()),
+		BusyPercent:   uint32(100 * (use.Busy - d.use.Busy) / passed),
+		QueuedPercent: uint32(100 * (use.Queued - d.use.Queued) / passed),
+	}
+	req.Delays.Chores = req.Delays.Chores || req.Delays.Disk.QueuedPercent >= choresPercent
+	d.use, d.usedAt = use, d.usedAt.Add(passed)
 }
 
 func (d *diskReads) collectors() []prometheus.Collector {
