@@ -136,8 +136,10 @@ func (c *caller) check(req *kringv1.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := h.Take(); err != nil {
-		return err
+	if !c.node.overload.repeats.take(c.token.Secret, req) {
+		if err := h.Take(); err != nil {
+			return err
+		}
 	}
 	if req.Fence != 0 {
 		return h.Admin()

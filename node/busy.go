@@ -95,11 +95,14 @@ func (n *Node) GetBusy(_ context.Context, req *kringv1.GetBusyRequest) (*kringv1
 
 // observe counts an answered request, and audits it.
 func (s *session) observe(r *request) {
-	n, req := s.node, r.asked
+	n, req, repeats := s.node, r.asked, r.willRepeat()
 	r.asked = nil
+	if repeats && s.caller != nil {
+		n.overload.repeats.add(s.caller.token.Secret)
+	}
 	writes, bytes := isMutation(req.Op), sizeOf(req)+r.size
-	if r.response.NearRefusal != 0 {
-		return // the primary counts it
+	if r.response.NearRefusal != 0 || repeats {
+		return // the next request counts for both
 	}
 	n.meter.CountRequest(req, bytes)
 	n.pacer.NoteRequest()

@@ -21,6 +21,7 @@ type overload struct {
 	backlog admission.Backlog
 	refused atomic.Uint64
 	report  admission.Report
+	repeats paidRepeats
 }
 
 // longestBacklog bounds the backlog also for patient callers, so that it leaves time for those with a short timeout.
