@@ -67,8 +67,8 @@ type Config struct {
 	DefaultTimeout  time.Duration // of a request that sets none; 0: client.Config.Timeout, which is cheaper
 	MaxTimeout      time.Duration // longer values of Request-Timeout and timeout= are reduced to this
 	MaxInFlight     int           // requests under /v1 and Redis commands at a time; more wait
-	MaxBodyBytes    int64         // of all PUT bodies in memory together; more wait
-	MaxAnswerBytes  int64         // of all values being sent together; more wait
+	MaxBodyBytes    int64         // of all bodies in memory together, besides one large body; more wait
+	MaxAnswerBytes  int64         // of one answer; all answers together get twice as much, and more wait
 	MaxConnections  int           // served at a time, at all listeners together; more wait
 	MaxEventStreams int           // event streams at a time; more return 503
 	MaxWatchers     int           // of keys at a time, besides MaxConnections; more return 503. 0: the default

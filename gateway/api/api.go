@@ -51,6 +51,11 @@ type CheckedKey struct {
 	ValueBase64     string  `json:"value_base64,omitempty"`
 	ContentType     string  `json:"content_type,omitempty"`
 	ContentEncoding string  `json:"content_encoding,omitempty"`
+	// The maps are behind pointers, so that a CheckedKey stays comparable.
+	Meta       *map[string]string `json:"meta,omitempty"`
+	MetaBase64 *map[string]string `json:"meta_base64,omitempty"`
+	Expires    *time.Time         `json:"expires,omitempty"`
+	TTL        int64              `json:"ttl,omitempty"` // the seconds until Expires, rounded up
 }
 
 // Event is something that happened in the cluster.

@@ -94,6 +94,9 @@ func (b *Budget) Room(caller Caller) int {
 	return int(max(room, 0) / (maxPerFree + 1))
 }
 
+// Yields reports whether the caller holds so much that it must let a waiting client go first.
+func (b *Budget) Yields(caller Caller) bool { return b.wanted(caller, b.modest) }
+
 // fits is the dynamic threshold of Choudhury and Hahne (1998).
 func (b *Budget) fits(held, cost int) bool {
 	used := b.used.Load()
@@ -117,16 +120,6 @@ func (t *Ticket) Cost() int { return t.cost }
 // Enter would give the caller at once. Any other may take all that is free: if holders waited for more, they could deadlock.
 // With force, Resize always succeeds.
 func (b *Budget) Resize(t *Ticket, caller Caller, cost int, force bool) bool {
-	return b.resize(t, caller, cost, force, false)
-}
-
-// Grow is Resize for work that can begin again. Unless the ticket is all that its client holds, it stays within the
-// client's share.
-func (b *Budget) Grow(t *Ticket, caller Caller, cost int) bool {
-	return b.resize(t, caller, cost, false, true)
-}
-
-func (b *Budget) resize(t *Ticket, caller Caller, cost int, force, withinShare bool) bool {
 	if cost == t.cost {
 		return true
 	}
@@ -136,10 +129,7 @@ func (b *Budget) resize(t *Ticket, caller Caller, cost int, force, withinShare b
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	more, held := cost-t.cost, 0
-	if withinShare && t.cost > 0 && t.client.held > t.cost {
-		held = t.client.held
-	}
+	more := cost - t.cost
 	if t.cost == 0 {
 		c := b.clientOf(caller)
 		if !force && !b.passes(c, cost) {
@@ -147,7 +137,7 @@ func (b *Budget) resize(t *Ticket, caller Caller, cost int, force, withinShare b
 			return false
 		}
 		*t = Ticket{queues: &b.queues, client: c}
-	} else if !force && more > 0 && !b.fits(held, more) {
+	} else if !force && more > 0 && !b.fits(0, more) {
 		return false
 	}
 	b.used.Add(int64(more))
@@ -170,12 +160,15 @@ func (b *Budget) Share(caller Caller) (share float64, queued int) {
 	return float64(c.held*len(b.clients)) / float64(b.limit), queued
 }
 
-// Wanted reports whether a client waits that holds less than the client of t, which must hold something.
-func (b *Budget) Wanted(t *Ticket) bool {
+// Wanted reports whether a client waits that holds less than the caller.
+func (b *Budget) Wanted(caller Caller) bool { return b.wanted(caller, 0) }
+
+func (b *Budget) wanted(caller Caller, above int) bool {
 	if b.waiting.Load() == 0 {
 		return false
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.poorerWaits(t.client)
+	c := b.clients[caller]
+	return c != nil && c.held > above && b.poorerWaits(c)
 }

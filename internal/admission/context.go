@@ -54,9 +54,6 @@ func WithMeter(ctx context.Context, fits func(bytes int) bool) context.Context {
 	return context.WithValue(ctx, meterKey{}, fits)
 }
 
-// CostlyListing is what a listing reports to its meter once a node has found it costly, before that node reads its keys.
-const CostlyListing = 256 << 10
-
 // Meter counts bytes with the meter of ctx, if it has one. It reports whether the read may continue.
 func Meter(ctx context.Context, bytes int) bool {
 	fits, ok := ctx.Value(meterKey{}).(func(int) bool)

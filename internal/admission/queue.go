@@ -91,10 +91,10 @@ type waiter struct {
 	Request
 	arrived, admitted, deadline time.Duration
 
-	served  uint64        // of the queues, when it arrived
-	ended   func() error  // Err of its context
-	element *list.Element // nil: it has left the queue
-	round   uint32        // of a gate's limit, if its latency is a sample; otherwise 0
+	served  uint64          // of the queues, when it arrived
+	ctx     context.Context //nolint:containedctx // of the request
+	element *list.Element   // nil: it has left the queue
+	round   uint32          // of a gate's limit, if its latency is a sample; otherwise 0
 
 	done   chan struct{}
 	ticket Ticket
@@ -188,7 +188,7 @@ func (q *queues) admit(c *client, cost int, w *waiter) Ticket {
 }
 
 func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Request) *waiter {
-	w := &waiter{Request: r, arrived: now, deadline: now + maxWait, served: q.served, ended: ctx.Err, done: make(chan struct{})}
+	w := &waiter{Request: r, arrived: now, deadline: now + maxWait, served: q.served, ctx: ctx, done: make(chan struct{})}
 	if d, ok := ctx.Deadline(); ok && r.Deadline.IsZero() {
 		r.Deadline = d
 	}

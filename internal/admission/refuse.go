@@ -152,8 +152,11 @@ func (q *queues) expired(now time.Duration, c *client, w *waiter, ask bool) erro
 
 // abandoned reports whether the caller of an admitted request has left.
 func (w *waiter) abandoned(now time.Duration) bool {
-	return w.ended() != nil || now-w.arrived >= shortWait && w.Gone != nil && w.Gone()
+	return w.ctx.Err() != nil || now-w.arrived >= shortWait && w.Gone != nil && w.Gone()
 }
+
+// withdrawn reports whether the server itself has ended the request, by cancelling its context with a cause.
+func (w *waiter) withdrawn() bool { return !errors.Is(context.Cause(w.ctx), w.ctx.Err()) }
 
 // giveUp removes a request that may wait no longer.
 func (q *queues) giveUp(now time.Duration, c *client, w *waiter, err error) {
@@ -175,7 +178,7 @@ func (q *queues) noteTimeout(now time.Duration, c *client, w *waiter) {
 	mostlyQueued := age >= shortWait && now-w.admitted <= times(age, 1-queuedShare)
 	outage := lag == 0 && q.served == w.served
 	impatient := c.waiters.Len() > 0 && now-c.oldest().arrived > times(age, hastyRatio)
-	if c.Patient || !mostlyQueued || outage || impatient {
+	if c.Patient || !mostlyQueued || outage || impatient || w.withdrawn() {
 		return
 	}
 	q.activate(c)

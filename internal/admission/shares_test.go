@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -24,12 +25,26 @@ func TestOneClientLeavesRoom(t *testing.T) {
 	}
 }
 
-func TestGrowthStaysWithinTheShare(t *testing.T) {
-	b := NewBudget(80)
-	var first, second Ticket
-	require.True(t, b.Grow(&first, Caller{}, 1) && b.Grow(&first, Caller{}, 80), "a single request may need all")
-	require.True(t, b.Grow(&first, Caller{}, 10) && b.Grow(&second, Caller{}, 10) && b.Grow(&second, Caller{}, 60))
-	require.False(t, b.Grow(&second, Caller{}, 61))
+func TestWithdrawnRequestsAreNoFlood(t *testing.T) {
+	for cause, floods := range map[error]bool{context.Canceled: true, errors.New("another try follows"): false} {
+		virtual(t, cause.Error(), func(t *testing.T) {
+			b := NewTurns(1)
+			b.Charge(Caller{}, 2)
+			ctx, cancel := context.WithCancelCause(t.Context())
+			var all sync.WaitGroup
+			for range minTimeouts {
+				all.Go(func() {
+					_, err := b.Enter(ctx, Request{Cost: 1})
+					assert.ErrorIs(t, err, context.Canceled)
+				})
+			}
+			<-time.After(time.Second)
+			b.Charge(Caller{}, -1)
+			cancel(cause)
+			all.Wait()
+			require.Equal(t, floods, b.Floods())
+		})
+	}
 }
 
 func TestALargeRequestHoldsBackOnlyLargeHolders(t *testing.T) {

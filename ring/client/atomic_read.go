@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -104,6 +105,7 @@ func (c *Client) readAcross(ctx context.Context, q *call, retries bool) ([]OpRes
 			}
 			return nil, errChanged
 		}
+		admission.Meter(ctx, -int(r.size.Load())) // the next try replaces these values
 		confirmed = len(r.shares) - 1
 		r.shares[changed], r.shares[confirmed] = r.shares[confirmed], r.shares[changed]
 		reservation = 0 // one has run out; waiting for it again would hold up the keys of the others
@@ -191,15 +193,15 @@ func (r *acrossRead) confirm(ctx context.Context, shares []share) (changed int, 
 // eachShare calls do for all shares in order, with at most atOnce calls in progress. The first error ends the other calls.
 // eachShare returns it with the index of its share.
 func eachShare(ctx context.Context, shares []share, atOnce int, do func(context.Context, *share) error) (failed int, first error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx) // with a cause, queues do not count the other calls as timeouts
+	defer cancel(nil)
 	var once sync.Once
 	var next atomic.Int64
 	work := func() {
 		for i := int(next.Add(1) - 1); i < len(shares); i = int(next.Add(1) - 1) {
 			if err := do(ctx, &shares[i]); err != nil {
 				once.Do(func() { failed, first = i, err })
-				cancel()
+				cancel(err)
 				return
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kringdb/kring/internal/admission"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -80,6 +81,9 @@ func (c *Client) read(ctx context.Context, op kringv1.Op, key []byte, opts []Opt
 	q := call{op: op, key: key}
 	q.apply(opts)
 	resp, err := c.do(ctx, &q)
+	if err == nil && !admission.Meter(ctx, len(resp.GetValue())) {
+		err = errNoRoom
+	}
 	if err != nil {
 		return Value{Result: q.result(nil)}, err
 	}

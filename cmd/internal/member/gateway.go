@@ -178,6 +178,7 @@ func gatewayConfig(c *Common, h HTTP, l net.Listener, advertised string) gateway
 		config.Dev = devProxy(h.DevSocket)
 	}
 	sizeGateway(&config, c.MemoryBytes)
+	warnOfLittleMemory(&config, c.MemoryBytes)
 	limitSockets(&config, resources.OpenFiles())
 	return config
 }

@@ -1,6 +1,9 @@
 package member
 
 import (
+	"cmp"
+	"log/slog"
+
 	"github.com/kringdb/kring/gateway"
 	"github.com/kringdb/kring/node"
 	"github.com/kringdb/kring/node/store"
@@ -19,13 +22,29 @@ func share(memory, part, least, most int64) int64 {
 	return min(max(memory/part, least), most)
 }
 
+// requestShare divides a gateway's memory into the size of its largest body or answer. Bodies and answers each get
+// twice that size, and reading ahead half of it. The rest is for connections, copies in frames, and garbage.
+const requestShare = 10
+
+// largestRequest returns the size of the largest value in base64, with its key and attributes.
+func largestRequest(c *gateway.Config) int64 { return c.MaxValueBytes/3*4 + 64<<10 }
+
+// warnOfLittleMemory logs a warning if the largest value needs larger budgets than the memory allows.
+func warnOfLittleMemory(c *gateway.Config, memory int64) {
+	if needed := requestShare * largestRequest(c); 0 < memory && memory < needed {
+		cmp.Or(c.Logger, slog.Default()).Warn(
+			"the gateway can run out of memory with values of this size: give it more memory, or lower --max-value-bytes",
+			"max_value_bytes", c.MaxValueBytes, "needs_mib", (needed/9*10)>>20+1) // a process uses nine tenths
+	}
+}
+
 // sizeGateway limits the memory that clients can make a gateway use.
 func sizeGateway(c *gateway.Config, memory int64) {
 	// Memory for one connection: its buffers, a request in progress, and a share for everything else.
 	const connection = 128 << 10
 	const watcher = 22 << 10
-	c.MaxBodyBytes = max(share(memory, 12, 4<<20, c.MaxBodyBytes), c.MaxValueBytes)
-	c.MaxAnswerBytes = max(share(memory, 12, 4<<20, c.MaxAnswerBytes), c.MaxValueBytes)
+	c.MaxBodyBytes = max(share(memory, requestShare, 4<<20, c.MaxBodyBytes), largestRequest(c))
+	c.MaxAnswerBytes = max(share(memory, requestShare, 4<<20, c.MaxAnswerBytes), largestRequest(c))
 	c.MaxConnections = int(share(memory, connection, 256, int64(c.MaxConnections)))
 	c.MaxWaitingConnections = int(share(memory, connection/2, 512, int64(c.MaxWaitingConnections)))
 	c.MaxWatchers = int(share(memory, watcher, 256, int64(c.MaxWatchers)))
@@ -56,9 +75,10 @@ func (c *GatewayConfig) OutsideHeap() int64 {
 }
 
 // sizeClient keeps the limits of a gateway's client above what the gateway admits. The client refuses at once, and cannot
-// tell a flood from a modest client. Small bodies and the values of scripts come on top of MaxBodyBytes.
+// tell a flood from a modest client. One large body, small ones and the values of scripts come on top of
+// MaxBodyBytes.
 func sizeClient(c *client.Config, g *gateway.Config) {
-	c.MaxInFlight, c.MaxInFlightBytes = 2*g.MaxInFlight, int(g.MaxBodyBytes*3/2)
+	c.MaxInFlight, c.MaxInFlightBytes = 2*g.MaxInFlight, int(2*g.MaxBodyBytes+2*g.MaxAnswerBytes)
 }
 
 // sizeNode limits the memory that clients can make a node use. A single request always fits, whatever its size.

@@ -1,6 +1,8 @@
 package member
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -35,7 +37,7 @@ func TestSizesInASmallContainer(t *testing.T) {
 	c := client.Config{}
 	sizeClient(&c, &g)
 	require.Greater(t, int64(c.MaxInFlightBytes), g.MaxBodyBytes, "the client must not refuse what the gateway admits")
-	require.Less(t, g.MaxBodyBytes+g.MaxAnswerBytes+int64(c.MaxInFlightBytes), int64(memory/3))
+	require.Less(t, 2*g.MaxBodyBytes+g.MaxAnswerBytes*5/2, int64(memory/2))
 	require.Less(t, g.MaxConnections, 4096)
 
 	n := NodeConfig{Common: Common{MemoryBytes: memory}, CacheBytes: memory / 8}
@@ -60,5 +62,14 @@ func TestSocketsStayBelowTheOpenFiles(t *testing.T) {
 		limitSockets(&g, files)
 		require.Equal(t, watchers, g.MaxWatchers, "%d files", files)
 		require.True(t, files == 0 || g.MaxWatchers+g.MaxConnections+g.MaxWaitingConnections <= files-256, "%d files", files)
+	}
+}
+
+func TestWarningNamesTheMemoryForLargeValues(t *testing.T) {
+	for mib, warns := range map[int64]bool{0: false, 128: true, 237: true, 238: false, 256: false} {
+		var log strings.Builder
+		g := gateway.Config{MaxValueBytes: 16 << 20, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		warnOfLittleMemory(&g, mib<<20/10*9)
+		require.Equal(t, warns, strings.Contains(log.String(), "needs_mib=238"), "%d MiB: %s", mib, &log)
 	}
 }

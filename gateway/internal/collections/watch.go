@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
@@ -74,11 +76,12 @@ func (s Store) shownChanges(
 
 // shownInTurn bounds the memory of many watches that get one change. A watch waits for a partition that does not answer.
 func (s Store) shownInTurn(ctx context.Context, item *client.Item) (client.Item, error) {
+	memory := &core.Charge{Memory: s.core.Answers, Caller: admission.CallerOf(ctx)}
+	wait := func(bytes int) error { return memory.Wait(ctx, admission.Request{Cost: bytes}) }
 	for pause := (backoff.Backoff{Base: 50 * time.Millisecond, Max: time.Second}); ; {
-		var shown client.Item
-		err := s.core.Reads.Run(ctx, s.core.Limits.MostRead(tree.PartFactor), func(ctx context.Context) (err error) {
-			shown, err = s.shown(ctx, item)
-			return err
+		shown, err := core.Read(ctx, memory, wait, func(ctx context.Context) (client.Item, int, error) {
+			shown, err := s.shown(ctx, item)
+			return shown, 0, err // the watcher counts what it sends
 		})
 		if !kverr.Retryable(kverr.CodeOf(err)) || err == nil || !backoff.Pause(ctx, pause.Next()) {
 			return shown, err

@@ -38,7 +38,7 @@ func newAdmission(c *Core) *Admission {
 	a.stats = map[string]func() admission.Stats{
 		"read": a.reads.Stats, "write": a.writes.Stats, "listing": a.listings.Stats,
 		"request": c.Requests.Stats, "body": c.Bodies.Stats, "answer": c.Answers.Stats, "connection": c.Connections.Stats,
-		"collect": c.Reads.budget.Stats, "page": c.Reads.pages.Stats, "processor": c.Processors.Stats,
+		"overdraft": c.Bodies.overdraft.Stats, "page": c.Pages.Stats, "processor": c.Processors.Stats,
 	}
 	return a
 }

@@ -43,6 +43,9 @@ type Config struct {
 
 const defaultWaitingConnections = 8192
 
+// costlyPages is as many as a node reads at a time. Further ones would only make each other late.
+const costlyPages = 10
+
 // DefaultConfig returns a Config with every limit set.
 func DefaultConfig() Config {
 	return Config{
@@ -76,9 +79,10 @@ type Core struct {
 	Traffic     *traffic.Observer
 	Admission   *Admission
 	Requests    *Budget // in flight, at most Limits.MaxInFlight
-	Bodies      *Budget // bytes of requests in memory, at most Limits.MaxBodyBytes
-	Answers     *Budget // bytes of values being sent, at most Limits.MaxAnswerBytes
-	Reads       *Reads  // bytes of values being collected, at most Limits.MaxAnswerBytes
+	Bodies      *Memory // requests that are arriving or running
+	Answers     *Memory // values that are being read or sent, and scripts
+	ReadAhead   *Memory // values that were read before their turn; no request waits for it
+	Pages       *Budget // slots for the costly pages of listings
 	Processors  *Budget // for long computations
 	Connections *Slots  // at most Limits.MaxConnections
 
@@ -107,9 +111,10 @@ func New(config Config) (*Core, error) {
 		Registry: cmp.Or(config.Registry, prometheus.NewRegistry()),
 
 		Requests:    newBudget(int64(config.MaxInFlight), "requests in flight"),
-		Bodies:      newBudget(config.MaxBodyBytes, "bytes for values that it receives"),
-		Answers:     newBudget(config.MaxAnswerBytes, "bytes for values that it sends"),
-		Reads:       newReads(config.MaxAnswerBytes),
+		Bodies:      newMemory(config.MaxBodyBytes, "bytes for values that it receives"),
+		Answers:     newMemory(2*config.MaxAnswerBytes, "bytes for values that it sends"),
+		ReadAhead:   &Memory{Budget: newBudget(config.MaxAnswerBytes/2, "bytes that it reads ahead")},
+		Pages:       newBudget(costlyPages, "large pages of listings"),
 		Processors:  NewBudget(admission.NewTurns(int64(processors)), "processors for scripts and large replies"),
 		Connections: NewSlots(config.MaxConnections, cmp.Or(config.MaxWaitingConnections, defaultWaitingConnections)),
 

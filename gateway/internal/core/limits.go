@@ -5,7 +5,6 @@ import (
 
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
-	"github.com/kringdb/kring/ring/client"
 )
 
 // Fixed limits.
@@ -50,9 +49,4 @@ func CheckKey(key []byte) ([]byte, error) {
 // TooLarge returns the error for a value of more than maxValue bytes.
 func TooLarge(maxValue int64) error {
 	return kverr.Newf(kverr.ValueTooLarge, "a value has at most %d bytes here", maxValue)
-}
-
-// MostRead returns the most bytes that one read of so many keys returns.
-func (l *Limits) MostRead(keys int) int {
-	return int(min(int64(keys)*l.MaxValueBytes, client.MaxAtomicBytes))
 }

@@ -11,7 +11,7 @@ func (c *Core) register() error {
 	counter := func(name, help string) prometheus.Counter {
 		return prometheus.NewCounter(prometheus.CounterOpts{Name: "kring_gateway_" + name, Help: help})
 	}
-	gauge := func(name, help string, b *Budget) prometheus.Collector {
+	gauge := func(name, help string, b interface{ Used() int64 }) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "kring_gateway_" + name, Help: help}, func() float64 { return float64(b.Used()) })
 	}
 	c.Panics = counter("panics_total", "Defects caught while answering.")
@@ -28,7 +28,8 @@ func (c *Core) register() error {
 		// These names are released. Despite "http", they count all doors.
 		gauge("http_in_flight", "Requests under /v1 and Redis commands being answered.", c.Requests),
 		gauge("http_body_bytes", "Bytes held for the values of writes under way.", c.Bodies),
-		gauge("http_answer_bytes", "Bytes of values over 4 KiB being sent.", c.Answers),
+		gauge("http_answer_bytes", "Bytes of values over 4 KiB being read or sent.", c.Answers),
+		gauge("read_ahead_bytes", "Bytes that listings and batches have read ahead.", c.ReadAhead),
 	} {
 		errs = append(errs, c.Registry.Register(collector))
 	}

@@ -159,7 +159,7 @@ func pipelineOfBusyKeys(c *contest, with bool) {
 		tasks = append(tasks, c.task("append", key, "x"))
 	}
 	if !with {
-		require.NoError(c.t, c.door.settle(tasks, time.Now().Add(time.Hour), true))
+		require.NoError(c.t, c.door.settle(tasks, c.door.newTimeLimit(tasks, time.Now().Add(time.Hour)), true))
 		return
 	}
 	// The test calls runInOrder itself, because a socket could split the pipeline.

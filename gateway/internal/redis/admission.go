@@ -73,25 +73,26 @@ func (c *conn) hasLeft() bool {
 	return finished && (!c.halfClosed || socket.Broken(c.tcp))
 }
 
-// takeMemory counts an argument of a command that has count arguments. A connection that holds no memory waits for its share.
-// It can wait only once, so it assumes that the other arguments are as large.
-func (c *conn) takeMemory(count, bytes int) error {
-	m := &c.memory
-	if m.ticket.Cost() > 0 || m.used+bytes <= freeBytes {
-		return m.take(bytes)
+// takeMemory waits for the memory of what the client has sent.
+func (c *conn) takeMemory(bytes int) error {
+	if used := c.memory.Used(); core.Counted(used) == 0 && core.Counted(used+bytes) > 0 {
+		c.memory.Caller = c.share()
 	}
-	m.caller.Client = c.clientName()
-	m.reserved = max(bytes, min(bytes*min(count-2, maxCommandBytes/bytes), c.maxCommand()/2))
-	if m.take(bytes) == nil {
+	if c.memory.Try(bytes) {
 		return nil
 	}
 	c.beginBacklog()
 	c.hasLeft()
 	c.waited = true
-	if err := m.reserve(c.ctx, m.reserved, c.gone); err != nil {
-		return err
+	return c.waitFor(&c.memory)(bytes)
+}
+
+// waitFor returns a function that waits for further bytes of a charge.
+func (c *conn) waitFor(memory *core.Charge) func(bytes int) error {
+	return func(bytes int) error {
+		c.ticket.Skip()
+		return memory.Wait(c.ctx, admission.Request{Cost: bytes, Gone: c.gone})
 	}
-	return m.take(bytes)
 }
 
 // enter waits for the turn of a pipeline. If it returns an error, none of the tasks may reach the cluster. The caller must

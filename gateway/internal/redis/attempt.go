@@ -8,10 +8,13 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/wallclock"
+	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -32,7 +35,8 @@ type attempt struct {
 	mayBeBulk bool           // it runs one task, which is no bulk task yet
 	writes    bool           // a task may write
 	first     pubsub.Receipt // of the first message, after the commit
-	memory    allowance
+	memory    *core.Charge
+	base      int // of memory, before the attempt
 	began     time.Time
 	waited    time.Duration // for the reads of keys, for a processor, and for other scripts
 	pagesRead int
@@ -84,12 +88,14 @@ func (s *Server) runAttempt(limit *timeLimit, tasks []*task, lessons *lessons) e
 	at := &attempt{
 		Server: s, tasks: tasks, limit: limit, ctx: limit.ctx,
 		lessons: lessons, shared: len(tasks) > 1, began: time.Now(), keyLimit: s.maxKeys(),
-		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: s.answerMemory(tasks[0].caller),
+		env: command.Env{MaxValue: int(s.Limits.MaxValueBytes), MaxAnswer: s.maxAnswer()}, memory: tasks[0].memory,
 	}
-	if lessons.memory > 0 {
-		if err := at.memory.reserve(at.ctx, lessons.memory, nil); err != nil {
-			return err
-		}
+	if at.memory == nil || at.shared {
+		at.memory = &core.Charge{Memory: s.Answers, Caller: tasks[0].caller}
+	}
+	at.base = at.memory.Used()
+	if err := at.awaitMemory(lessons.memory - at.base); err != nil {
+		return err
 	}
 	at.known, at.env.Host = map[string]*client.OpResult{}, pageHost{at}
 	at.env.Room = at.room
@@ -106,7 +112,8 @@ func (s *Server) runAttempt(limit *timeLimit, tasks []*task, lessons *lessons) e
 	defer func() {
 		at.releaseServed() // after a panic
 		at.rest()
-		at.memory.close()
+		lessons.memory = max(lessons.memory, at.memory.Lacking())
+		at.memory.Set(at.base)
 	}()
 	err := at.endService(tasks, at.run(tasks))
 	at.endReservation()
@@ -129,9 +136,40 @@ func (s *Server) runAttempt(limit *timeLimit, tasks []*task, lessons *lessons) e
 	return nil
 }
 
+// errOutOfTurn ends a task that has run ahead of earlier ones, and has found no spare memory.
+var errOutOfTurn = kverr.New(kverr.Busy, "the command must wait for earlier ones")
+
+// awaitMemory waits for the bytes that an earlier try has lacked. The wait does not count against the time limit.
+func (at *attempt) awaitMemory(bytes int) error {
+	if bytes <= 0 {
+		return nil
+	}
+	if at.memory.Memory == at.ReadAhead {
+		return errOutOfTurn
+	}
+	at.turns.prolong(keysToWrite(at.tasks))
+	err := at.memory.Wait(at.limit.base, admission.Request{Cost: bytes, Deadline: at.latest(), Gone: at.abandoned})
+	if err == nil && at.excuse(time.Since(at.began)) != nil {
+		at.memory.Add(-bytes)
+		return at.Answers.Full
+	}
+	at.memory.Try(-at.used())
+	return err
+}
+
+// used returns the memory that the attempt uses.
+func (at *attempt) used() int { return at.memory.Used() - at.base }
+
 // passMemory leaves the attempt's memory to its tasks, because their answers point into the values that were read.
 func (at *attempt) passMemory() {
-	left := max(at.memory.used-freeBytes, 0)
+	if core.Counted(at.answered) == 0 {
+		return
+	}
+	left := at.used()
+	if at.memory == at.tasks[0].memory {
+		at.base += left
+		return
+	}
 	var last *task
 	for _, t := range at.tasks {
 		if len(t.steps) > 0 && left > 0 {
@@ -150,6 +188,9 @@ func (at *attempt) passMemory() {
 func (s *Server) releaseAnswer(t *task) {
 	s.Answers.Charge(t.caller, -t.held)
 	t.held = 0
+	if t.memory != nil {
+		t.memory.Close()
+	}
 }
 
 func (at *attempt) run(tasks []*task) error {
@@ -172,7 +213,7 @@ func (at *attempt) run(tasks []*task) error {
 			}
 			if !right {
 				at.releaseServed()
-				at.memory.release(at.memory.used)
+				at.memory.Try(-at.used())
 				continue
 			}
 		}
@@ -249,7 +290,7 @@ func (at *attempt) runTask(t *task) (err error) {
 				return err
 			}
 		}
-		used := at.memory.used
+		used := at.used()
 		answer, err := at.runStep(t, &t.steps[i])
 		if limit, ok := errors.AsType[*limitError](err); ok && !t.multi && t.steps[0].script == nil && !limit.ofAttempt {
 			answer, err = answerOf(err), nil // the command has changed nothing, so it fails alone
@@ -269,7 +310,7 @@ func (at *attempt) runTask(t *task) (err error) {
 		}
 		// The text of an answer usually is that of a value, which is counted. But answers can repeat a value, or keep
 		// one that a later command has replaced.
-		if err := at.take(max(len(answer.Items)*resp.ItemBytes-(at.memory.used-used), at.answered-at.memory.used, 0)); err != nil {
+		if err := at.take(max(len(answer.Items)*resp.ItemBytes-(at.used()-used), at.answered-at.used(), 0)); err != nil {
 			return err
 		}
 	}
@@ -278,12 +319,11 @@ func (at *attempt) runTask(t *task) (err error) {
 
 // take counts memory until the attempt's answers are encoded.
 func (at *attempt) take(bytes int) error {
-	if limit := int(at.Answers.Limit()); at.memory.used+bytes > limit {
+	if limit := int(at.Limits.MaxAnswerBytes); at.memory.Used()+bytes > limit {
 		return &limitError{message: fmt.Sprintf("the command needs more than the %d MiB that this gateway has for values and scripts: split it, or give the gateway more memory", limit>>20), ofAttempt: true}
 	}
-	if at.memory.take(bytes) != nil {
-		at.lessons.memory = at.memory.nextTry(bytes)
-		return errNeedsMemory
+	if !at.memory.Try(bytes) {
+		return core.ErrNoRoom
 	}
 	return nil
 }

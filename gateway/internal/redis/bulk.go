@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -70,7 +71,7 @@ func (s *Server) settleBulk(t *task, began time.Time) error {
 			return errBulkTimeout
 		case errors.Is(err, errConflict):
 			s.metrics.repeats.Inc()
-		case !errors.Is(err, errNextTry) && !errors.Is(err, errServeFewer) && !errors.Is(err, errNeedsMemory):
+		case !errors.Is(err, errNextTry) && !errors.Is(err, errServeFewer) && !errors.Is(err, core.ErrNoRoom):
 			return err
 		}
 		if time.Since(began) > s.config.commandTimeout && t.clientLeft() {
@@ -94,7 +95,7 @@ func (at *attempt) readGuesses() error {
 	}()
 	at.endReservation()
 	at.holds = false
-	at.memory.release(at.memory.used)
+	at.memory.Try(-at.used())
 	if err := at.take(at.lessons.bulk.bytes); err != nil {
 		return err
 	}
@@ -198,7 +199,7 @@ func (at *attempt) dropSlots(uses []use) {
 		switch {
 		case s == nil || r == nil:
 		case s.changed && s.entry == nil && len(uses) != 2: // RENAME moves the entry to its other key
-			at.memory.release(s.decoded)
+			at.memory.Try(-s.decoded)
 			s.decoded = 0
 		case !s.changed && (r.Guard != 0 || r == guessAbsent):
 			delete(at.slots, u.key)

@@ -2,10 +2,10 @@ package redis
 
 import (
 	"context"
-	"runtime"
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/redis/netpoll"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/admission"
 )
@@ -58,8 +58,8 @@ func (at *attempt) compute(steps int) error {
 		return nil
 	}
 	at.steps, at.slices = 0, at.slices+1
-	if at.processor.Cost() > 0 && !at.Processors.Wanted(&at.processor) {
-		runtime.Gosched() // requests that need no processor would wait for Go's time slice of 10 ms
+	netpoll.Yield()
+	if at.processor.Cost() > 0 && !at.Processors.Wanted(at.tasks[0].caller) {
 		return nil
 	}
 	at.rest()

@@ -34,9 +34,9 @@ type conn struct {
 	timed    bool          // the socket has a read deadline
 	out      *output.Queue
 	answers  []byte // encoded, and not yet passed to out
-	memory   allowance
-	listed   allowance // the keys of a listing, until they are encoded
-	arriving int       // the memory of the command that is being read
+	memory   core.Charge
+	listed   core.Charge // the keys of a listing, until they are encoded
+	arriving int         // the memory of the command that is being read
 
 	caller     *core.Caller
 	trusted    bool // the caller was valid at the last look
@@ -65,10 +65,11 @@ type request struct {
 func newConn(s *Server, accepted net.Conn) *conn {
 	c := &conn{
 		Server: s, id: s.lastID.Add(1), socket: accepted, tcp: socket.Of(accepted),
-		out:    output.New(accepted, s.Answers, s.config.clientTimeout, &s.stats.sent),
-		memory: allowance{budget: s.Bodies}, listed: allowance{budget: s.Answers}, caller: s.Caller(""), protocol: 2,
+		out:    output.New(accepted, s.Answers.Budget, s.config.clientTimeout, &s.stats.sent),
+		memory: core.Charge{Memory: s.Bodies}, listed: core.Charge{Memory: s.Answers}, caller: s.Caller(""), protocol: 2,
 	}
 	c.address, c.gone = accepted.RemoteAddr().String(), c.hasLeft
+	c.memory.Caller = c.share()
 	c.shown.opened = time.Now()
 	c.showProfile(false)
 	return c
@@ -132,14 +133,13 @@ func (c *conn) readRequests(requests []request) ([]request, error) {
 		}
 		requests, bytes = append(requests, request{command, c.arriving}), bytes+c.arriving
 		c.arriving = 0
-		c.memory.unreserve()
 		// The rest of a command that has begun is usually in the socket already. If it is not, the others must not wait.
 		c.patience = time.Millisecond
 		if !c.trusted {
 			break // this may be AUTH, which lifts the limits of admit
 		}
-		if c.memory.used > freeBytes && c.Bodies.Used() > c.Bodies.Limit()/2 {
-			break // the next command can wait for memory only if the connection holds none
+		if c.memory.Used() > core.SmallValue && c.Bodies.Used() > c.Bodies.Limit()/2 {
+			break // these commands must not wait for the memory of the next one
 		}
 	}
 	return requests, nil
@@ -189,11 +189,11 @@ func (c *conn) admit(count, size int) error {
 		return commandTooLarge(most)
 	case count <= 2 && size <= tiny:
 		// Refusing MULTI or SELECT would change the meaning of the commands that the client has sent after it.
-		c.memory.force(bytes)
+		c.memory.Add(bytes)
 	case c.multi != nil && c.multi.bytes+c.arriving+bytes > most:
 		return c.multiTooLarge()
 	default:
-		if err := c.takeMemory(count, bytes); err != nil {
+		if err := c.takeMemory(bytes); err != nil {
 			return err
 		}
 	}
@@ -219,7 +219,7 @@ func (c *conn) run(requests []request) {
 	c.runPipeline()
 	c.showProfile(false)
 	for i := range requests {
-		c.memory.release(requests[i].bytes)
+		c.memory.Add(-requests[i].bytes)
 	}
 }
 
@@ -275,8 +275,8 @@ func (c *conn) send() bool {
 
 func (c *conn) close() {
 	c.subscriber.Leave()
-	c.memory.close()
-	c.listed.close()
+	c.memory.Close()
+	c.listed.Close()
 	defer c.socket.Close()
 	if !c.out.Finish() {
 		return

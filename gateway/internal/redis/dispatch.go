@@ -174,7 +174,7 @@ func (c *conn) runLocal(call *call) {
 			c.leave()
 			c.Observe(time.Since(began), false)
 			c.encode(answer, core.NoLatency)
-			c.passOn(c.listed.close)
+			c.passOn(c.listed.Close)
 			return
 		}
 		c.enqueueAnswer(answer)

@@ -19,9 +19,6 @@ var (
 // errConflict says that a key has changed since an attempt read it. Nothing was written.
 var errConflict = kverr.New(kverr.Unavailable, "other writers changed the keys during every try: nothing was written, so try again")
 
-// errNeedsMemory says that other commands hold the memory that an attempt needs. The next attempt waits for it.
-var errNeedsMemory = kverr.New(kverr.Busy, "the command must wait for memory, and run again")
-
 var errStopping = kverr.New(kverr.Unavailable, "the gateway is stopping: nothing was written, so try again")
 
 var errWaitedTooLong = kverr.New(kverr.Unavailable, "the commands have spent their time waiting for the cluster: nothing was written, so try again")

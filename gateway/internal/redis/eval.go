@@ -54,6 +54,7 @@ func (at *attempt) evaluate(t *task, s *step) (resp.Value, error) {
 	s.wrote = nil
 	keys, args := s.scriptArguments()
 	answer, err := s.script.Run(h, keys, args)
+	at.memory.Try(min(answer.Size()-h.taken, 0)) // of the script's own memory, only its answer stays
 	if errors.Is(err, script.ErrOutOfTime) {
 		return resp.Null, at.outOfTime(err)
 	}
@@ -68,11 +69,18 @@ type scriptHost struct {
 	at    *attempt
 	task  *task
 	step  *step
+	taken int             // bytes of the interpreter
 	db    layout.Database // SELECT changes it for the script only
 	limit *limitError     // the last one that the script was given to catch
 }
 
-func (h *scriptHost) Take(bytes int) error { return h.at.take(bytes) }
+func (h *scriptHost) Take(bytes int) error {
+	err := h.at.take(bytes)
+	if err == nil {
+		h.taken += bytes
+	}
+	return err
+}
 
 func (h *scriptHost) Compute(steps int) error {
 	if time.Now().After(h.at.limit.deadline) {
@@ -157,8 +165,8 @@ func (h *scriptHost) list(args []string) (resp.Value, error) {
 	var next uint64
 	var err error
 	h.at.rest()
-	m, used := newMatches(h.db, o.Pattern, &h.at.memory, &h.at.lessons.memory), h.at.memory.used
-	defer func() { h.at.memory.release(h.at.memory.used - used) }() // the script counts its own copy
+	m, used := h.at.newMatches(h.db, o.Pattern, h.at.memory.Try), h.at.used()
+	defer func() { h.at.memory.Try(used - h.at.used()) }() // the script counts its own copy
 	if isScan {
 		next, err = h.at.scanPage(h.at.ctx, o, h.step.rights, m)
 	} else {

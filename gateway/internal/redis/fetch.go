@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -228,13 +229,15 @@ func (at *attempt) readTogether(ctx context.Context, keys []string) ([]client.Op
 	if len(keys) > 1 {
 		return at.readAtomic(ctx, keys)
 	}
-	results := make([]client.OpResult, 1)
-	if r := &results[0]; at.headOnly {
-		r.Value, r.Err = at.Client.Head(ctx, resp.Bytes(keys[0]))
-	} else {
-		r.Value, r.Err = at.Client.Get(ctx, resp.Bytes(keys[0]))
-	}
-	return results, nil
+	return at.readCounted(ctx, func(ctx context.Context) ([]client.OpResult, error) {
+		results := make([]client.OpResult, 1)
+		if r := &results[0]; at.headOnly {
+			r.Value, r.Err = at.Client.Head(ctx, resp.Bytes(keys[0]))
+		} else {
+			r.Value, r.Err = at.Client.Get(ctx, resp.Bytes(keys[0]))
+		}
+		return results, nil
+	})
 }
 
 // readApart reads each partition once, at a moment of its own. The commit confirms the keys anyway.
@@ -248,7 +251,7 @@ func (at *attempt) readApart(keys []string) ([]client.OpResult, error) {
 		return at.readAtomic(at.ctx, keys)
 	}
 	at.reads += len(shares) - 1
-	return at.readCounted(at.ctx, keys, func(ctx context.Context) ([]client.OpResult, error) {
+	return at.readCounted(at.ctx, func(ctx context.Context) ([]client.OpResult, error) {
 		return at.readShares(ctx, keys, shares)
 	})
 }
@@ -291,22 +294,18 @@ func getsOf(keys []string) []client.Op {
 	return ops
 }
 
-func (s *Server) readAtomic(ctx context.Context, keys []string, options ...client.Option) ([]client.OpResult, error) {
-	return s.readCounted(ctx, keys, func(ctx context.Context) ([]client.OpResult, error) {
-		return s.Client.Atomic(ctx, getsOf(keys), options...)
+func (at *attempt) readAtomic(ctx context.Context, keys []string, options ...client.Option) ([]client.OpResult, error) {
+	return at.readCounted(ctx, func(ctx context.Context) ([]client.OpResult, error) {
+		return at.Client.Atomic(ctx, getsOf(keys), options...)
 	})
 }
 
-// readCounted counts the values of a read while they arrive.
-func (s *Server) readCounted(
-	ctx context.Context, keys []string, read func(context.Context) ([]client.OpResult, error),
-) (results []client.OpResult, err error) {
-	err = s.Reads.Run(ctx, s.Limits.MostRead(len(keys)), func(ctx context.Context) error {
-		values, err := read(ctx)
-		if err == nil { // the values of a failed try must not stay in memory
-			results = values
-		}
-		return err
+// readCounted charges the values of a read while they arrive. The attempt keeps that memory for their use.
+func (at *attempt) readCounted(
+	ctx context.Context, read func(context.Context) ([]client.OpResult, error),
+) ([]client.OpResult, error) {
+	return core.TryRead(ctx, at.memory, func(ctx context.Context) ([]client.OpResult, int, error) {
+		results, err := read(ctx)
+		return results, 0, err
 	})
-	return results, err
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -190,7 +191,7 @@ func TestNewBytesCountAsMemory(t *testing.T) {
 // TestScriptsShareMemory has a client whose scripts want all memory while they wait for the cluster.
 func TestScriptsShareMemory(t *testing.T) {
 	const scripts, script = 12, "local s = string.rep('x', 800000) redis.call('get', ARGV[1]) return #s"
-	d := open(t, newMemory(), func(c *core.Config, own *Config) { c.MaxAnswerBytes, own.commandTimeout = 8<<20, time.Minute })
+	d := open(t, newMemory(), func(c *core.Config, own *Config) { c.MaxAnswerBytes, own.commandTimeout = 4<<20, time.Minute })
 	release := make(chan struct{})
 	var running atomic.Int64
 	d.store.intercept(func(_ context.Context, ops []client.Op) error {
@@ -216,4 +217,39 @@ func TestScriptsShareMemory(t *testing.T) {
 	for _, p := range flood {
 		p.requireNext(":800000")
 	}
+}
+
+// TestAnswersBeyondTheBudget has commands that run together, and whose answers need several times the memory.
+func TestAnswersBeyondTheBudget(t *testing.T) {
+	const count = 24
+	value := strings.Repeat("x", 300_000)
+	d := open(t, newMemory(), func(c *core.Config, own *Config) {
+		c.MaxAnswerBytes, own.KeyOrder, own.commandTimeout = 1<<20, true, time.Minute
+	})
+	var gets [][]string
+	for i := range count {
+		d.store.set(t, strconv.Itoa(i), value)
+		gets = append(gets, []string{"get", strconv.Itoa(i)})
+	}
+	p := d.dial()
+	p.send(gets...)
+	for range count {
+		require.Len(t, p.read().text, len(value))
+	}
+
+	turn := d.turns.take(&job{keys: []string{"0"}})
+	var scripts sync.WaitGroup
+	for range count {
+		p := d.dial()
+		scripts.Go(func() {
+			assert.Equal(t, 1+len(value), len(p.do("eval", "return redis.call('get', KEYS[1])", "1", "0")))
+		})
+	}
+	await.Until(t, "all scripts to be in one round", func() bool {
+		d.turns.mu.Lock()
+		defer d.turns.mu.Unlock()
+		return len(d.turns.queues["0"]) == 2 && len(d.turns.queues["0"][1].jobs) == count
+	})
+	d.turns.end(turn)
+	scripts.Wait()
 }

@@ -11,9 +11,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/glob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
@@ -68,7 +70,7 @@ type matches struct {
 	keys    []string
 	bytes   int // of keys
 	most    int // of bytes
-	take    func(bytes int) error
+	fits    func(bytes int) bool
 }
 
 func (m *matches) add(item *client.Item) error {
@@ -81,38 +83,25 @@ func (m *matches) add(item *client.Item) error {
 	}
 	bytes := len(item.Key) + 2*resp.ItemBytes
 	m.keys, m.bytes = append(m.keys, key), m.bytes+bytes
-	return m.take(bytes)
-}
-
-// newMatches returns matches that count in memory. If that has no room, they fail with errNeedsMemory, and set what the
-// next try should reserve.
-func newMatches(db layout.Database, pattern string, memory *allowance, reserve *int) *matches {
-	take := func(bytes int) error {
-		if memory.take(bytes) != nil {
-			*reserve = memory.nextTry(bytes)
-			return errNeedsMemory
-		}
-		return nil
+	if !m.fits(bytes) {
+		return core.ErrNoRoom
 	}
-	return &matches{db: db, pattern: pattern, most: min(maxAnswerBytes, int(memory.budget.Limit())/2), take: take}
+	return nil
 }
 
-// collect runs a listing, whose keys count in c.listed. If they do not fit, it waits for memory and lists again.
+func (s *Server) newMatches(db layout.Database, pattern string, fits func(bytes int) bool) *matches {
+	return &matches{db: db, pattern: pattern, most: min(maxAnswerBytes, int(s.Limits.MaxAnswerBytes)/2), fits: fits}
+}
+
+// collect runs a listing, whose keys count in c.listed.
 func (c *conn) collect(pattern string, list func(*matches) error) ([]string, error) {
-	c.listed = c.answerMemory(c.share())
-	for {
-		reserve := 0
-		m := newMatches(c.db, pattern, &c.listed, &reserve)
-		if err := list(m); reserve == 0 {
-			return m.keys, err
-		}
-		c.listed.close()
-		c.ticket.Skip()
-		const aPage = minScanKeys * 256 // so that the first tries do not end after a few keys each
-		if err := c.listed.reserve(c.ctx, max(reserve, aPage), c.gone); err != nil {
-			return nil, err
-		}
-	}
+	c.listed.Close()
+	c.listed.Caller = c.share()
+	return core.Read(c.ctx, &c.listed, c.waitFor(&c.listed), func(ctx context.Context) ([]string, int, error) {
+		m := c.newMatches(c.db, pattern, func(bytes int) bool { return admission.Meter(ctx, bytes) })
+		err := list(m)
+		return m.keys, m.bytes, err
+	})
 }
 
 func (c *conn) keys(call *call) resp.Value {

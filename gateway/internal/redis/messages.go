@@ -59,11 +59,17 @@ func topicsOf(call *call) []pubsub.Topic {
 	return topics
 }
 
-// subscriptionMemory is a connection's allowance as a pubsub.Memory.
-type subscriptionMemory struct{ *allowance }
+// subscriptionMemory is a connection's memory as a pubsub.Memory.
+type subscriptionMemory struct{ *core.Charge }
 
-func (m subscriptionMemory) Take(bytes int) error { return m.take(bytes) }
-func (m subscriptionMemory) Release(bytes int)    { m.release(bytes) }
+func (m subscriptionMemory) Take(bytes int) error {
+	if !m.Try(bytes) { // a subscription lasts, so it must not get the overdraft
+		return m.Memory.Full
+	}
+	return nil
+}
+
+func (m subscriptionMemory) Release(bytes int) { m.Add(-bytes) }
 
 func (c *conn) subscribe(call *call) resp.Value {
 	topics := topicsOf(call)

@@ -1,9 +1,11 @@
 package redis
 
 import (
+	"context"
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
@@ -52,7 +54,7 @@ func (c *conn) refused(v *verb) {
 
 // doom makes EXEC fail. The queued commands are no longer needed.
 func (c *conn) doom() {
-	c.memory.release(c.multi.bytes)
+	c.memory.Add(-c.multi.bytes)
 	c.multi = &multi{db: c.multi.db, doomed: true}
 }
 
@@ -74,7 +76,7 @@ func (c *conn) queue(call call, r *request) resp.Value {
 	case m.doomed:
 		return resp.Status("QUEUED")
 	default:
-		if err := c.memory.take(stepBytes); err != nil {
+		if err := c.takeMemory(stepBytes); err != nil {
 			refusal = answerOf(err)
 		}
 	}
@@ -94,7 +96,7 @@ func (c *conn) queue(call call, r *request) resp.Value {
 
 func (c *conn) endMulti() {
 	if c.multi != nil {
-		c.memory.release(c.multi.bytes)
+		c.memory.Add(-c.multi.bytes)
 	}
 	c.multi = nil
 	c.unwatch(nil)
@@ -176,7 +178,7 @@ func (c *conn) runAfterExec(t *task) {
 }
 
 func (c *conn) unwatch(*call) resp.Value {
-	c.memory.release(c.watch.bytes)
+	c.memory.Add(-c.watch.bytes)
 	c.watch = watch{}
 	return resp.OK
 }
@@ -209,11 +211,15 @@ func (c *conn) addWatches(call *call) error {
 	if len(keys)+len(c.watch.keys) > c.maxKeys() {
 		return c.tooManyKeys()
 	}
-	ctx, cancel := c.command()
-	defer cancel()
+	memory := &core.Charge{Memory: c.Answers, Caller: c.share()}
 	for size := len(keys); len(keys) > 0; {
 		piece := keys[:min(size, len(keys))]
-		results, err := c.readAtomic(ctx, piece)
+		results, err := core.Read(c.inShare(), memory, c.waitFor(memory), func(ctx context.Context) ([]client.OpResult, int, error) {
+			ctx, cancel := context.WithTimeout(ctx, c.config.commandTimeout)
+			defer cancel()
+			results, err := c.Client.Atomic(ctx, getsOf(piece))
+			return results, 0, err // only the versions stay
+		})
 		if kverr.CodeOf(err) == kverr.ValueTooLarge && size > 1 { // the keys need not be of one moment
 			size /= 2
 			continue
@@ -239,7 +245,7 @@ func (c *conn) addWatch(key string, r *client.OpResult) error {
 	case r.Err != nil:
 		return r.Err
 	}
-	if err := c.memory.take(len(key) + opBytes); err != nil {
+	if err := c.takeMemory(len(key) + opBytes); err != nil {
 		return err
 	}
 	if c.watch.keys == nil {

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -20,13 +21,14 @@ func divisible(t *task) bool {
 // performInPieces runs a divisible task. It runs as one piece if it fits a transaction.
 func (s *Server) performInPieces(t *task) {
 	whole := t.steps[0]
+	t.memory = &core.Charge{Memory: s.Answers, Caller: t.caller}
 	var total resp.Value
 	size, done, bytes := min(len(whole.uses), s.maxKeys()), 0, 0
 	for done < len(whole.uses) {
 		end := min(done+size, len(whole.uses))
 		part := whole
 		part.args, part.uses = append([]string{whole.name}, whole.args[1+done:1+end]...), whole.uses[done:end]
-		piece := &task{steps: []step{part}, uses: part.uses, writes: t.writes, caller: t.caller}
+		piece := &task{steps: []step{part}, uses: part.uses, writes: t.writes, caller: t.caller, memory: t.memory}
 		err := s.perform([]*task{piece})
 		if isLimit(err) && size > 1 { // the values are too large together
 			size /= 2
@@ -36,8 +38,8 @@ func (s *Server) performInPieces(t *task) {
 		switch {
 		case err != nil && t.writes && total.Int > 0:
 			err = kverr.Newf(kverr.OutcomeUnknown, "only some keys were deleted, so send the command again: %s", kverr.As(err).Message)
-		case err == nil && bytes > s.maxAnswer(), kverr.CodeOf(err) == kverr.Busy && int64(t.held) > s.Answers.Limit()/2:
-			err = s.answerTooLarge() // in the second case, the earlier pieces have used up the budget
+		case err == nil && bytes > s.maxAnswer():
+			err = s.answerTooLarge()
 		}
 		if err != nil {
 			t.fail(err)

@@ -112,6 +112,7 @@ func (c *conn) runByKey(tasks []*task) {
 	type result struct {
 		*task
 		took time.Duration
+		sent chan struct{} // closed once the task has its answer
 	}
 	if err := c.mayBegin(); err != nil {
 		c.refuse(tasks, err, core.NoLatency)
@@ -119,21 +120,26 @@ func (c *conn) runByKey(tasks []*task) {
 	}
 	var refusal atomic.Pointer[error] // of the tasks that have not begun
 	all := func(yield func(inorder.Task[result]) bool) {
+		previous := make(chan struct{})
+		close(previous)
 		for _, t := range tasks {
+			first, sent := previous, make(chan struct{})
+			previous = sent
 			work := inorder.Task[result]{Alone: len(t.steps) > 0, Run: func(context.Context) result {
 				if err := refusal.Load(); err != nil && t.needsCluster() {
 					t.fail(*err)
-					return result{t, core.NoLatency}
+					return result{t, core.NoLatency, sent}
 				}
 				began := time.Now()
-				c.performAlone(t)
+				c.performAhead(t, first)
 				if c.isTimeout(t.answer, time.Since(began)) { // now, because the next task of the key begins before this answer
 					refusal.Store(new(error(errBehindTimeout)))
 				}
-				return result{t, time.Since(began)}
+				return result{t, time.Since(began), sent}
 			}}
 			if t.single() != nil && len(t.uses) == 1 {
 				work.Key, work.Alone = t.uses[0].key, false
+				t.memory = &core.Charge{Memory: c.ReadAhead, Caller: t.caller}
 			}
 			if !yield(work) {
 				return
@@ -143,12 +149,26 @@ func (c *conn) runByKey(tasks []*task) {
 	// The tasks end with the server's context. Run itself must not end early, because each task needs its answer.
 	err := inorder.Run(context.WithoutCancel(c.ctx), inorder.Limit{Tasks: 128, Bytes: maxReadAheadBytes}, all, func(r result) error {
 		c.finish(r.task, r.took)
+		close(r.sent)
 		if err := c.mayBegin(); err != nil {
 			refusal.Store(&err)
 		}
 		return nil
 	}, func() error { return nil })
 	c.closing = c.closing || err != nil
+}
+
+// performAhead is performAlone for a task that may read ahead. Without spare memory, it runs once first is closed.
+func (s *Server) performAhead(t *task, first <-chan struct{}) {
+	if t.memory != nil {
+		if err := s.perform([]*task{t}); !errors.Is(err, errOutOfTurn) {
+			t.fail(err)
+			return
+		}
+		t.memory = nil
+		<-first
+	}
+	s.performAlone(t)
 }
 
 // performAlone runs one task, and sets its answer.

@@ -54,7 +54,7 @@ func (at *attempt) serve(key string) (err error) {
 		switch {
 		case next == nil:
 			return err
-		case len(at.served) >= at.lessons.mostServed || at.memory.used > at.maxAnswer()/4 && len(at.served) > 0:
+		case len(at.served) >= at.lessons.mostServed || at.memory.Used() > at.maxAnswer()/4 && len(at.served) > 0:
 			at.waiters.Release(next)
 			at.unserved = append(at.unserved, key)
 			return nil

@@ -84,11 +84,12 @@ func New(c *core.Core, config Config) *Server {
 	config.sweepEvery, config.pageBytes = cmp.Or(config.sweepEvery, sweep.Every), cmp.Or(config.pageBytes, tree.PageBytes)
 	s := &Server{
 		Core: c, config: config, turns: turns{queues: map[string][]*round{}, timeout: config.commandTimeout}, stopped: make(chan struct{}),
-		pages: pageCache{maxBytes: min(int(c.Answers.Limit())/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},
+		pages: pageCache{maxBytes: min(int(c.Limits.MaxAnswerBytes)/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},
 		hot:   recent[string]{lifetime: time.Second}, silent: recent[ring.PartitionID]{lifetime: 2 * config.commandTimeout},
 		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
-	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(context.Background()))
+	base := admission.WithReadAhead(context.Background(), c.ReadAhead.Budget.Budget)
+	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(base))
 	s.cursors, s.census.server, s.metrics, s.stats = newCursors(s), s, newMetrics(s), newStats()
 	s.broker = pubsub.New(s.ctx, pubsub.Config{
 		Cluster: c.Client, Gateway: c.ID, Log: c.Log, Timeout: config.commandTimeout, MaxValueBytes: int(c.Limits.MaxValueBytes),
@@ -182,7 +183,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 
 // maxCommand and maxAnswer are lower at a gateway with little memory.
 func (s *Server) maxCommand() int { return min(maxCommandBytes, int(s.Bodies.Limit())) }
-func (s *Server) maxAnswer() int  { return min(maxAnswerBytes, int(s.Answers.Limit())) }
+func (s *Server) maxAnswer() int  { return min(maxAnswerBytes, int(s.Limits.MaxAnswerBytes)) }
 
 // level returns the cluster level, or 0 while it is unknown.
 func (s *Server) level() uint32 {

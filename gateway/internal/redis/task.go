@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
@@ -24,6 +25,7 @@ type task struct {
 	uses    []use                       // the keys that the steps declare
 	writes  bool                        // a step may write
 	caller  admission.Caller            // whose share of the memory it uses
+	memory  *core.Charge                // of its attempts without other tasks; nil: each has its own
 	socket  *net.TCPConn                // of its client; nil: unknown
 
 	// The results of the last run.

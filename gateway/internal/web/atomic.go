@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/traffic"
@@ -64,21 +65,21 @@ func (srv *Server) postAtomic(x *exchange.Exchange, r *http.Request, q exchange.
 	x.Waits = time.Now()
 	cost := admission.Cost(len(ops), len(body))
 	run := func(timeout time.Duration) error {
-		var results []client.OpResult
-		err := x.Fetch(timeout, cost, ops[0].Kind == client.OpGet, func(ctx context.Context) (size int, err error) {
-			results, err = srv.transactListed(ctx, ops, listed, options)
+		results, err := exchange.Fetch(x, timeout, cost, func(ctx context.Context) (_ []client.OpResult, size int, _ error) {
+			results, err := srv.transactListed(ctx, ops, listed, options)
 			for i := range results {
 				if ops[i].Kind == client.OpGet { // a write has been applied, so its answer never waits
 					size += len(ops[i].Key) + len(results[i].Value.Value)
 				}
 			}
-			return size, err
-		}, func() { results = nil })
+			return results, size, err
+		})
 		x.Node = time.Since(x.Waits)
 		if err != nil {
 			return explainAtomic(err, lines, ops, results)
 		}
-		return srv.sendAtomic(x, form, lines, ops, results)
+		sendAtomic(x, form, lines, ops, results)
+		return nil
 	}
 	if form.current {
 		return srv.withCurrent(x, timeout, conditionsOf(lines, ops, listed), run)
@@ -95,19 +96,6 @@ func (srv *Server) atomicBodyLimit() (limit int64, tooLarge error) {
 	return maxAtomicBody, errLargeBody
 }
 
-// transact runs a transaction. A read counts its values as they arrive.
-func (srv *Server) transact(ctx context.Context, ops []client.Op, options []client.Option) ([]client.OpResult, error) {
-	if ops[0].Kind != client.OpGet {
-		return srv.keys.Atomic(ctx, ops, options...)
-	}
-	var results []client.OpResult
-	err := srv.core.Reads.Run(ctx, srv.core.Limits.MostRead(len(ops)), func(ctx context.Context) (err error) {
-		results, err = srv.keys.Atomic(ctx, ops, options...)
-		return err
-	})
-	return results, err
-}
-
 // parseTransaction returns the operations of a transaction, the number of each one's line, and the places of the deletes of listed
 // keys. The sender must be allowed to run all of them.
 func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint64, ops []client.Op, listed []int, err error) {
@@ -121,7 +109,7 @@ func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint6
 		if err != nil {
 			return nil, nil, nil, err
 		}
-		op, err := parseLine(text, r, srv.core.Limits.MaxValueBytes)
+		op, err := parseLine(text, r, &srv.core.Limits)
 		if err == nil && op == nil {
 			continue
 		}
@@ -177,44 +165,36 @@ func explainAtomic(err error, lines []uint64, ops []client.Op, results []client.
 	return unmet
 }
 
-// sendAtomic sends one line for each operation of a transaction that has succeeded. It encodes a few lines at a time, because
-// JSON can be six times as long as the values.
-func (srv *Server) sendAtomic(x *exchange.Exchange, form answerForm, lines []uint64, ops []client.Op, results []client.OpResult) error {
+// sendAtomic sends one line for each operation of a transaction that has succeeded.
+func sendAtomic(x *exchange.Exchange, form answerForm, lines []uint64, ops []client.Op, results []client.OpResult) {
 	header := x.Header()
 	header["Content-Type"] = []string{ndjson}
 	header["Cache-Control"] = []string{"no-store"}
-	var text []byte
+	text := jsonout.Text{Inline: streamWrites}
 	total := api.BatchTotal{Lines: uint64(len(results))}
 	for i := range results {
-		if len(text) >= 2*streamWrites {
-			if _, err := x.Write(text); err != nil {
-				srv.exchanges.Unsent.Inc()
-				return nil //nolint:nilerr // the client is gone, and the header is sent
-			}
-			text = text[:0]
-		}
 		r := &results[i]
 		answer := api.BatchAnswer{Line: lines[i], Version: r.Version, Replayed: r.Replayed}
 		switch {
 		case r.Err != nil: // a key that does not exist
-			text = append(text, failedLine(lines[i], kverr.As(r.Err), true).text...)
+			text.JSON = append(text.JSON, failedLine(lines[i], kverr.As(r.Err), true).text...)
 			total.Failed++
 			continue
 		case form.quiet:
 			continue
 		case ops[i].Kind == client.OpGet:
-			key := viewKey(&client.Item{
+			key := outlineKey(client.Item{
 				Key: ops[i].Key, Version: r.Version, Size: r.Size, Value: r.Value.Value, Attributes: r.Attributes,
 			}, true)
 			answer.Key = &key
 		case ops[i].Kind == client.OpCheck:
 			answer.Version = 0
 		}
-		text = append(text, encodeLine(&answer)...)
+		text.Object(encodeLine(&answer), r.Value.Value, appendLineString)
 	}
 	if form.summary {
-		text = append(text, encodeLine(total)...)
+		text.JSON = append(text.JSON, encodeLine(total)...)
 	}
-	x.Send(text)
-	return nil
+	x.Memory.Set(text.Held())
+	x.SendText(&text)
 }

@@ -25,7 +25,7 @@ func (srv *Server) transactListed(ctx context.Context, ops []client.Op, listed [
 		ops, listed = slices.Clone(ops), slices.Clone(listed) // expectAbsent changes both
 	}
 	for attempt := 1; ; attempt++ {
-		results, err := srv.transact(ctx, ops, options)
+		results, err := srv.keys.Atomic(ctx, ops, options...)
 		if kverr.CodeOf(err) != kverr.PreconditionFailed || attempt == listedAttempts || !onlyGone(results, listed) {
 			return results, err
 		}

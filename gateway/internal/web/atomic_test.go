@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -79,8 +81,11 @@ func TestAtomicKeepsTheBudgets(t *testing.T) {
 	await.Until(t, "the budgets are released", func() bool { return c.Bodies.Used()+c.Answers.Used() == 0 })
 
 	c.Bodies.Force(1 << 20)
+	require.Len(t, h.batch("?atomic=true", puts), 5, "a large body gets the overdraft")
+	other := core.Charge{Memory: c.Bodies}
+	require.NoError(t, other.Wait(t.Context(), admission.Request{Cost: 4 << 20}))
 	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath+"&timeout=10ms", []byte(puts)).problem(t).Code)
-	c.Answers.Force(1 << 20)
+	c.Answers.Force(5 << 20)
 	require.Equal(t, "busy", h.do(http.MethodPost, atomicPath+"&timeout=500ms", []byte(gets)).problem(t).Code)
 }
 

@@ -2,7 +2,6 @@ package web
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"errors"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
 	"github.com/kringdb/kring/internal/jsontext"
@@ -25,10 +25,11 @@ import (
 )
 
 const (
-	batchLines  = 256         // operations of one request that are in progress
-	batchBytes  = 4 << 20     // what they hold, unless the gateway has little memory
-	batchPause  = time.Minute // longest silence of the client between two lines
-	batchDigits = 20          // of a line number in an idempotency key
+	batchLines  = 256             // operations of one request that are in progress
+	batchBytes  = 4 << 20         // what they hold, unless the gateway has little memory
+	batchPause  = time.Minute     // longest silence of the client between two lines
+	lineBytes   = core.SmallValue // the goroutine of a line in progress, and later its small answer
+	batchDigits = 20              // of a line number in an idempotency key
 	// batchSilence is how long the client must be silent before it gets answers ahead of the body's end. Some clients wait
 	// for an answer before they send the next line.
 	batchSilence = 500 * time.Millisecond
@@ -53,13 +54,14 @@ type batch struct {
 	idempotency string
 	answerForm
 
-	memory batchMemory
+	slots  core.Charge // of Core.Bodies: lineBytes for each line in progress
+	ahead  core.Charge // of Core.ReadAhead: values that wait for the answers of earlier lines
 	client presence
 	body   *patientBody
 	ended  error // why reading stopped before the end of the body; set before the last answer is due
 
-	text  []byte // answers that are not yet sent
-	held  int    // bytes of text that are counted in Core.Answers
+	text  jsonout.Text // answers that are not yet sent
+	held  int          // of Exchange.Memory, for text
 	total api.BatchTotal
 }
 
@@ -76,10 +78,9 @@ type batchAnswer struct {
 	failed bool
 	code   kringv1.ErrorCode // of a failed line
 	outage bool              // see isOutage
-	// value is the answer to a get whose value is counted. It is encoded last, because JSON can be six times as long.
-	value func() []byte
-	held  int // in batchMemory.answers
-	line  lineMemory
+	value  []byte            // of a get; text has its placeholder
+	charge *core.Charge      // has core.Counted(len(value)) for it
+	taken  chan struct{}     // closed by deliver
 }
 
 // postBatch serves POST of /v1/batch.
@@ -121,17 +122,11 @@ func (srv *Server) postBatch(x *exchange.Exchange, r *http.Request) error {
 	}
 	b.window = min(batchBytes, max(srv.core.Limits.MaxBodyBytes/4, 1))
 	b.turns = admission.Caller{Client: x.Caller.Client, Patient: true}
-	b.memory = batchMemory{
-		lines: core.Holding{Budget: srv.core.Bodies, Caller: b.turns}, overdraft: srv.overdraft,
-		answers: core.Holding{Budget: srv.core.Answers, Caller: b.turns},
-	}
-	defer b.memory.close()
-	// A batch that finds no memory for its first line can still be refused as a whole.
-	first, err := x.Await(srv.core.Bodies, b.turns, lineBytes)
-	if err != nil {
-		return err
-	}
-	first.Skip()
+	b.slots = core.Charge{Memory: srv.core.Bodies, Caller: b.turns}
+	b.ahead = core.Charge{Memory: srv.core.ReadAhead, Caller: b.turns}
+	defer b.slots.Close()
+	defer b.ahead.Close()
+	x.Memory.Caller, b.text.Inline = b.turns, streamWrites
 	x.InLines = true
 	return b.serve(r)
 }
@@ -148,13 +143,7 @@ func (b *batch) serve(r *http.Request) error {
 	defer endReading(nil)
 	source := &patientBody{body: r.Body, control: b.control, cancel: endReading}
 	b.body, b.client = source, newPresence(r)
-	b.lines = newLineReader(source, longestLine(b.server.core.Limits.MaxValueBytes))
-	b.lines.grow = func(size int) error {
-		if err := b.memory.growLine(reading, size); err != nil {
-			return cmp.Or(context.Cause(reading), err)
-		}
-		return nil
-	}
+	b.lines = newLineReader(source, longestLine(&b.server.core.Limits))
 	header := b.exchange.Header()
 	header["Content-Type"] = []string{ndjson}
 	header["Cache-Control"] = []string{"no-store"}
@@ -176,10 +165,11 @@ func (b *batch) serve(r *http.Request) error {
 	// The end of the body's time would cancel the context of the request. Lines that have arrived are carried out anyway,
 	// until checkClient finds that the client has left.
 	limit := inorder.Limit{Tasks: batchLines, Bytes: b.window, Patience: batchSilence / 2}
-	err := inorder.Run(ctx, limit, b.tasks,
-		func(a batchAnswer) error { return b.unblock(source, b.deliver(a)) },
+	err := inorder.Run(ctx, limit,
+		func(yield func(inorder.Task[batchAnswer]) bool) { b.ended = b.tasks(reading, yield) },
+		func(a batchAnswer) error { return b.unblock(source, b.deliver(reading, &a)) },
 		func() error {
-			if err := b.checkClient(); err != nil || !source.silent(batchSilence) && !b.answersShort() {
+			if err := b.checkClient(); err != nil || !source.silent(batchSilence) {
 				return b.unblock(source, err)
 			}
 			return b.unblock(source, b.flush())
@@ -196,10 +186,12 @@ func (b *batch) serve(r *http.Request) error {
 	return nil
 }
 
-// answersShort reports whether the gateway needs the memory of the answers that wait for the body's end.
-func (b *batch) answersShort() bool {
-	answers := b.server.core.Answers
-	return answers.Used() >= answers.Limit()/2 || answers.Stats().Waiting > 0
+// await waits for further bytes of a charge, at least as long as the client may pause.
+func (b *batch) await(ctx context.Context, c *core.Charge, bytes int) error {
+	if err := c.Wait(ctx, admission.Request{Cost: bytes, Deadline: time.Now().Add(max(b.timeout, batchPause))}); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
 }
 
 // unblock ends the reading of the body after an error.
@@ -210,69 +202,98 @@ func (b *batch) unblock(source *patientBody, err error) error {
 	return err
 }
 
-// tasks yields one task for each line. A malformed line fails alone.
-func (b *batch) tasks(yield func(inorder.Task[batchAnswer]) bool) {
-	for {
+// tasks yields one task for each line. It returns why it has stopped before the end of the body.
+func (b *batch) tasks(ctx context.Context, yield func(inorder.Task[batchAnswer]) bool) error {
+	var line *core.Charge
+	defer func() { line.Close() }()
+	b.lines.grow = func(size int) error { return b.await(ctx, line, size-line.Used()) }
+	first := make(chan struct{}) // closed once all earlier lines are answered
+	for close(first); ; {
+		line = &core.Charge{Memory: b.server.core.Bodies, Caller: b.turns}
 		text, err := b.lines.next()
-		if err != nil {
-			if !errors.Is(err, io.EOF) {
-				b.ended = err
-			}
-			return
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
 		}
-		number, memory := b.lines.number, b.memory.endLine()
-		op, err := parseLine(text, b.exchange.Request, b.server.core.Limits.MaxValueBytes)
-		if err == nil && op == nil {
-			b.memory.release(memory)
+		taken := make(chan struct{})
+		task := b.taskOf(text, line, first, taken)
+		if task.Run == nil {
+			line.Close()
 			continue
 		}
-		if err == nil && op.kind == client.OpCheck {
-			err = kverr.New(kverr.BadRequest, "check is for ?atomic=true only")
-		}
-		if err == nil && op.kind == client.OpDeletePrefix && b.idempotency != "" {
-			err = errPrefixOptions
-		}
-		task := inorder.Task[batchAnswer]{Bytes: int64(len(text))}
-		if err == nil {
-			task.Key, task.Alone = string(op.key), op.kind == client.OpDeletePrefix
-		}
-		var get *list.Element
-		if err == nil && op.kind == client.OpGet {
-			get = b.memory.beginGet()
-		}
-		task.Run = func(ctx context.Context) (answer batchAnswer) {
-			if err != nil {
-				answer = failedLine(number, kverr.As(err), false)
-			} else {
-				answer = b.runLine(ctx, number, op, get)
+		if !b.slots.Try(lineBytes) { // the lines then run one at a time
+			select {
+			case <-first:
+			case <-ctx.Done():
 			}
-			answer.line = memory
-			return answer
+			b.slots.Add(lineBytes)
 		}
 		if !yield(task) {
-			return
+			return nil
 		}
+		first = taken
 	}
 }
 
-// runLine runs a line, and holds the memory of its value. get is nil unless the line is a get.
-func (b *batch) runLine(ctx context.Context, number uint64, op *lineOp, get *list.Element) (answer batchAnswer) {
-	defer b.observe(op, &answer, time.Now())
-	if get != nil {
-		defer b.memory.endGet(get)
+// taskOf returns the task of a line, which closes its memory. A malformed line fails alone. Run is nil for a line that
+// gets no answer.
+func (b *batch) taskOf(text []byte, memory *core.Charge, first, taken chan struct{}) inorder.Task[batchAnswer] {
+	number, task := b.lines.number, inorder.Task[batchAnswer]{Bytes: int64(len(text))}
+	op, err := parseLine(text, b.exchange.Request, &b.server.core.Limits)
+	switch {
+	case err != nil:
+	case op == nil:
+		return task
+	case op.kind == client.OpCheck:
+		err = kverr.New(kverr.BadRequest, "check is for ?atomic=true only")
+	case op.kind == client.OpDeletePrefix && b.idempotency != "":
+		err = errPrefixOptions
+	default:
+		task.Key, task.Alone = string(op.key), op.kind == client.OpDeletePrefix
 	}
-	answer = b.runInTurn(ctx, number, op)
-	size := answer.held
-	if size == 0 {
+	task.Run = func(ctx context.Context) (answer batchAnswer) {
+		defer memory.Close()
+		if err != nil {
+			answer = failedLine(number, kverr.As(err), false)
+		} else {
+			answer = b.runLine(ctx, number, op, first)
+		}
+		answer.taken = taken
 		return answer
 	}
-	if err := b.memory.holdValue(ctx, get, size, func() { answer.value = nil }); err != nil {
+	return task
+}
+
+// runLine runs a line. A get reads ahead if the gateway can spare the memory, and otherwise once first is closed.
+func (b *batch) runLine(ctx context.Context, number uint64, op *lineOp, first <-chan struct{}) (answer batchAnswer) {
+	defer b.observe(op, &answer, time.Now())
+	if op.kind != client.OpGet {
+		return b.runInTurn(ctx, number, op)
+	}
+	read := func(ctx context.Context) (batchAnswer, int, error) {
+		a := b.runInTurn(ctx, number, op)
+		return a, core.Counted(len(a.value)), nil
+	}
+	early := &core.Charge{Memory: b.ahead.Memory, Caller: b.turns}
+	answer, err := core.TryRead(ctx, early, read)
+	b.ahead.Add(early.Used())
+	early.Close()
+	if err == nil {
+		answer.charge = &b.ahead
+		return answer
+	}
+	select {
+	case <-first:
+	case <-ctx.Done():
+		return failedLine(number, kverr.As(ctx.Err()), true)
+	}
+	memory := &b.exchange.Memory
+	answer, err = core.Read(ctx, memory, func(bytes int) error { return b.await(ctx, memory, bytes) }, read)
+	if err != nil {
 		return failedLine(number, kverr.As(err), true)
 	}
-	if answer.value == nil {
-		answer = b.runInTurn(ctx, number, op)
-		b.memory.answers.Add(answer.held - size)
-	}
+	answer.charge = memory
 	return answer
 }
 
@@ -344,14 +365,9 @@ func (b *batch) get(ctx context.Context, number uint64, key []byte) batchAnswer 
 	if err != nil {
 		return failedLine(number, kverr.As(err), true)
 	}
-	item := &client.Item{Key: key, Version: v.Version, Size: uint64(len(v.Value)), Value: v.Value, Attributes: v.Attributes}
-	encode := func() []byte {
-		return encodeLine(&api.BatchAnswer{Line: number, Version: item.Version, Key: new(viewKey(item, true))})
-	}
-	if held := core.Counted(len(v.Value)); held > 0 {
-		return batchAnswer{value: encode, held: held}
-	}
-	return batchAnswer{text: encode()}
+	item := client.Item{Key: key, Version: v.Version, Size: uint64(len(v.Value)), Value: v.Value, Attributes: v.Attributes}
+	answer := api.BatchAnswer{Line: number, Version: v.Version, Key: new(outlineKey(item, true))}
+	return batchAnswer{text: encodeLine(&answer), value: v.Value}
 }
 
 // failedLine returns the answer to a line that failed.
@@ -384,32 +400,41 @@ func encodeLine(v any) []byte {
 }
 
 // deliver takes the answer to the next line.
-func (b *batch) deliver(a batchAnswer) error {
+func (b *batch) deliver(ctx context.Context, a *batchAnswer) error {
+	defer close(a.taken)
+	b.slots.Add(-lineBytes)
 	b.total.Lines++
 	if a.failed {
 		b.total.Failed++
 	}
-	if a.value != nil && !b.quiet {
-		a.text = a.value()
-	}
 	if a.failed || !b.quiet {
-		b.text = append(b.text, a.text...)
+		b.text.Object(a.text, a.value, appendLineString)
 	}
-	b.memory.answers.Add(len(b.text) - b.held - a.held)
-	b.memory.release(a.line)
-	b.held, b.client.outage = len(b.text), b.client.outage || a.outage
+	memory, size := &b.exchange.Memory, core.Counted(len(a.value))
+	if a.charge == memory {
+		b.held += size
+	} else {
+		defer b.ahead.Add(-size)
+	}
+	b.client.outage = b.client.outage || a.outage
 	if err := b.checkClient(); err != nil {
 		return err
 	}
-	if len(b.text) < streamWrites || !b.body.ended.Load() && b.held < batchAnswers && !b.answersShort() {
-		return nil
+	// A connection has memory for one write. Answers that find no further memory leave early as a last resort.
+	more := max(b.text.Held()-streamWrites, 0) - b.held
+	switch due := b.body.ended.Load() || b.text.Held() >= batchAnswers; {
+	case b.text.Held() < streamWrites:
+		memory.Add(more)
+	case due || b.await(ctx, memory, more) != nil:
+		return b.flush()
 	}
-	return b.flush()
+	b.held += more
+	return nil
 }
 
 // flush sends the collected answers.
 func (b *batch) flush() error {
-	if len(b.text) == 0 {
+	if b.text.Held() == 0 {
 		return nil
 	}
 	if err := b.write(); err != nil {
@@ -420,16 +445,10 @@ func (b *batch) flush() error {
 
 // write writes the collected answers. The last of them leave with the end of the answer.
 func (b *batch) write() error {
-	if err := b.exchange.WriteWithin(streamPatient, b.text); err != nil {
-		return err
-	}
-	b.memory.answers.Add(-b.held)
+	err := b.exchange.DrainWithin(streamPatient, &b.text)
+	b.exchange.Memory.Add(-b.held)
 	b.held = 0
-	b.text = b.text[:0]
-	if cap(b.text) > 8*streamWrites {
-		b.text = nil
-	}
-	return nil
+	return err
 }
 
 // finish sends the last line.
@@ -438,9 +457,9 @@ func (b *batch) finish() error {
 		// The client must learn which lines had no effect, although it sent them.
 		e := kverr.As(b.ended)
 		e = &kverr.Error{Code: e.Code, Message: e.Message + "; this line and those after it had no effect", RetryAfter: e.RetryAfter}
-		b.text = append(b.text, failedLine(b.lines.number+1, e, true).text...)
+		b.text.JSON = append(b.text.JSON, failedLine(b.lines.number+1, e, true).text...)
 	} else if b.summary {
-		b.text = append(b.text, encodeLine(b.total)...)
+		b.text.JSON = append(b.text.JSON, encodeLine(b.total)...)
 	}
 	if b.ended != nil {
 		return errors.Join(b.flush(), b.ended)

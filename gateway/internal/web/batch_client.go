@@ -56,8 +56,8 @@ func (b *batch) checkClient() error {
 	finished := !p.probed && socket.Finished(p.socket)
 	if finished || p.outage && !b.body.ended.Load() {
 		p.probed, p.outage = p.probed || finished, false
-		if len(b.text) == 0 {
-			b.text = append(b.text, ' ') // JSON allows it before the next answer
+		if len(b.text.JSON) == 0 {
+			b.text.JSON = append(b.text.JSON, ' ') // JSON allows it before the next answer
 		}
 		if err := b.flush(); err != nil {
 			return err

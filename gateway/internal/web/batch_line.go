@@ -24,8 +24,11 @@ import (
 
 const exampleLine = `{"key":"a","value":"1"}`
 
-// longestLine returns the limit for a line with a value of up to maxValue bytes. JSON needs six bytes for a control character.
-func longestLine(maxValue int64) int { return int(6*maxValue) + 64<<10 }
+// longestLine returns the limit for a line. JSON needs six bytes for a control character. A gateway that lacks the
+// memory for that still takes every line of an export.
+func longestLine(l *core.Limits) int {
+	return int(min(6*l.MaxValueBytes, max(2*l.MaxValueBytes, l.MaxBodyBytes))) + 64<<10
+}
 
 // lineReader splits a body into lines, and skips empty ones.
 type lineReader struct {
@@ -59,6 +62,7 @@ func (l *lineReader) next() ([]byte, error) {
 
 // read reads up to the end of a line. It drops what is over the limit.
 func (l *lineReader) read() (line []byte, size int, err error) {
+	var parts [][]byte // append would copy a long line many times
 	for {
 		part, err := l.from.ReadSlice('\n')
 		size += len(part)
@@ -67,14 +71,13 @@ func (l *lineReader) read() (line []byte, size int, err error) {
 				return nil, size, err
 			}
 		}
-		if size <= l.longest {
-			line = append(line, part...)
-		} else {
-			line = nil
+		if size > l.longest {
+			parts, part = nil, nil
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
-			return line, size, err
+			return bytes.Join(append(parts, part), nil), size, err
 		}
+		parts = append(parts, bytes.Clone(part))
 	}
 }
 
@@ -100,11 +103,12 @@ var opKinds = map[string]client.OpKind{
 // lineTerms turns an explanation of a body into one of a line.
 var lineTerms = strings.NewReplacer("the body", "the line", "in line 1, column", "at column")
 
-// parseLine parses one line of r. It refuses a line that would not do what its fields or the headers ask for. A value has at most
-// maxValue bytes. The operation is nil if the line only ends a listing.
-func parseLine(text []byte, r *http.Request, maxValue int64) (*lineOp, error) {
+// parseLine parses one line of r. It refuses a line that would not do what its fields or the headers ask for.
+// The operation is nil if the line only ends a listing.
+func parseLine(text []byte, r *http.Request, limits *core.Limits) (*lineOp, error) {
+	maxValue := limits.MaxValueBytes
 	if text == nil {
-		return nil, kverr.Newf(kverr.ValueTooLarge, "the line has over %d bytes: a value has at most %d bytes here", longestLine(maxValue), maxValue)
+		return nil, kverr.Newf(kverr.ValueTooLarge, "the line has over %d bytes: a value has at most %d bytes here", longestLine(limits), maxValue)
 	}
 	if !utf8.Valid(text) { // the JSON decoder would replace such bytes
 		return nil, kverr.New(kverr.BadRequest, "the line is not UTF-8: send other bytes in key_base64 and value_base64")
@@ -113,6 +117,7 @@ func parseLine(text []byte, r *http.Request, maxValue int64) (*lineOp, error) {
 		return nil, kverr.New(kverr.BadRequest, `the line has half of a surrogate pair, such as \ud83d alone, which is no character: send other bytes in key_base64 and value_base64`)
 	}
 	var line api.BatchLine
+	text, restore := cutValue(text)
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&line); err != nil {
@@ -121,6 +126,7 @@ func parseLine(text []byte, r *http.Request, maxValue int64) (*lineOp, error) {
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return nil, kverr.New(kverr.BadRequest, "there is more after the JSON object: send one object on each line")
 	}
+	restore(&line)
 	if endsListing(&line) {
 		return nil, nil
 	}
@@ -186,11 +192,9 @@ func (op *lineOp) setValue(line *api.BatchLine) error {
 		return kverr.New(kverr.BadRequest, `the line has no value; an empty one is "value":""`)
 	case !given(line.Value):
 	case line.Value[0] == '"':
-		var value string
-		if err := json.Unmarshal(line.Value, &value); err != nil {
+		if err := json.Unmarshal(line.Value, (*unquoted)(&op.value)); err != nil {
 			return kverr.New(kverr.BadRequest, "value is not a JSON string")
 		}
-		op.value = []byte(value)
 	default:
 		op.value = line.Value
 	}

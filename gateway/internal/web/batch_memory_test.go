@@ -3,6 +3,7 @@ package web
 import (
 	"bytes"
 	"fmt"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/testkit/await"
 )
 
@@ -45,6 +47,25 @@ func TestBatchesDoNotDeadlock(t *testing.T) {
 	}
 	all.Wait()
 	await.Until(t, "nothing is held", func() bool {
-		return h.server.core.Bodies.Used()+h.server.core.Answers.Used()+h.server.overdraft.Used() == 0
+		return h.server.core.Bodies.Used()+h.server.core.Answers.Used()+h.server.core.ReadAhead.Used() == 0
 	})
+}
+
+func TestALongLineIsParsedLikeAShortOne(t *testing.T) {
+	limits, r := core.DefaultConfig().Limits, &http.Request{}
+	for _, fields := range []string{
+		`"value":"plain"`, `"VALUE":"a\n\u00e9"`, `"value":{"value":[1]}`, `"value":null`, `"value":""`, `"value":"a","value":"b"`,
+		`"value_base64":"QUJD"`, `"value_base64":"QUJ\u0044"`, `"value_base64":"!"`, `"value_base64":7`, `"value":"v","other":1`,
+		`"value_base64":"QUJD","value":"ABC"`, `"value_base64":"QUJD","value":"differs"`, `"value":"v","op":"delete"`, `"value":"v"}{`,
+	} {
+		line := `{"key":"k",` + fields + "}"
+		want, wantErr := parseLine([]byte(line), r, &limits)
+		got, err := parseLine([]byte(line+strings.Repeat(" ", longLine)), r, &limits)
+		require.Equal(t, wantErr, err, line)
+		require.Equal(t, want, got, line)
+	}
+	long := []byte(`{"key":"k","value":"` + strings.Repeat("v", longLine) + `"}`)
+	op, err := parseLine(long, r, &limits)
+	require.NoError(t, err)
+	require.Same(t, &long[len(long)-3], &op.value[longLine-1], "the value is not copied")
 }

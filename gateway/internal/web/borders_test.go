@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -38,7 +39,9 @@ func TestLinesAreThoseOfEncodingJSON(t *testing.T) {
 		for _, values := range []bool{false, true} {
 			want, err := json.Marshal(viewKey(&item, values))
 			require.NoError(t, err)
-			line := appendKey(nil, &item, values, 1000)
+			var out jsonout.Text
+			appendKey(&out, &item, values, 1000)
+			line := encoded(&out)
 			require.JSONEq(t, string(want), string(line))
 			require.Equal(t, 1, bytes.Count(line, []byte("\n")))
 		}
@@ -135,7 +138,7 @@ func TestCompleteListings(t *testing.T) {
 
 // TestPagesWithValuesAreBounded checks that a page waits for the memory that it needs, and for no more.
 func TestPagesWithValuesAreBounded(t *testing.T) {
-	h := start(t, func(c *settings) { c.MaxAnswerBytes = 40 << 20 })
+	h := start(t, func(c *settings) { c.MaxAnswerBytes = 20 << 20 })
 	h.do(http.MethodPut, "/v1/kv/large", make([]byte, 100_000))
 	h.do(http.MethodPut, "/v1/kv/small", make([]byte, 5000))
 	const held = 40<<20 - 90_000

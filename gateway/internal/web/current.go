@@ -1,6 +1,7 @@
 package web
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -9,8 +10,8 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
-	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -21,10 +22,8 @@ import (
 //
 // No further right is needed: a check needs the right to read its key, and the right to write includes that.
 
-const (
-	currentAttempts = 8 // of a write whose conditions keep changing between failing and holding
-	jsonGrowth      = 6 // JSON can be so many times as long as a value
-)
+// currentAttempts bounds the tries of a write whose conditions keep changing between failing and holding.
+const currentAttempts = 8
 
 // keyCondition is the condition of a write, or of one line of a transaction.
 type keyCondition struct {
@@ -84,25 +83,24 @@ func (srv *Server) withCurrent(
 	return kverr.New(kverr.Busy, "the keys have changed during every try; nothing was changed: try again")
 }
 
-// readCurrent reads the keys of the conditions at one moment, and holds the memory for their JSON.
+// readCurrent reads the keys of the conditions at one moment, and holds their memory.
 func (srv *Server) readCurrent(
 	x *exchange.Exchange, timeout time.Duration, conditions []keyCondition,
-) (states []client.OpResult, err error) {
+) ([]client.OpResult, error) {
 	gets := make([]client.Op, len(conditions))
 	for i := range conditions {
 		gets[i] = client.Op{Kind: client.OpGet, Key: conditions[i].key}
 	}
-	err = x.Fetch(timeout, admission.Cost(len(gets), 0), true, func(ctx context.Context) (size int, err error) {
-		states, err = srv.transact(ctx, gets, nil)
+	return exchange.Fetch(x, timeout, len(gets), func(ctx context.Context) (_ []client.OpResult, size int, _ error) {
+		states, err := srv.keys.Atomic(ctx, gets)
 		for i := range states {
 			size += len(states[i].Value.Value)
 		}
 		if most := srv.core.Limits.MaxValueBytes; int64(size) > most {
-			return 0, kverr.Newf(kverr.ValueTooLarge, "together they exceed %d bytes: leave out current=", most)
+			return nil, 0, kverr.Newf(kverr.ValueTooLarge, "together they exceed %d bytes: leave out current=", most)
 		}
-		return jsonGrowth * size, err
-	}, func() { states = nil })
-	return states, err
+		return states, size, err
+	})
 }
 
 // unreadCurrent returns the error for values that could not be read. The write is known to have had no effect.
@@ -118,17 +116,29 @@ func unreadCurrent(cause *kverr.Error) error {
 // unmetBy checks the conditions. If all hold, the result has no Cause.
 func unmetBy(conditions []keyCondition, states []client.OpResult) *problem.Unmet {
 	unmet := &problem.Unmet{}
+	unmet.AppendKey = func(to *jsonout.Text, i int) {
+		to.Object(bytes.TrimSpace(encodeLine(&unmet.Keys[i])), states[i].Value.Value, appendPageString)
+	}
 	for i := range conditions {
 		c, state := &conditions[i], &states[i]
 		failed := !c.holds(state.Version)
 		if failed && unmet.Cause == nil {
 			unmet.Cause = c.failure(state.Version)
 		}
-		k := viewKey(&client.Item{Key: c.key, Value: state.Value.Value, Attributes: state.Attributes}, state.Err == nil)
+		k := outlineKey(client.Item{Key: c.key, Value: state.Value.Value, Attributes: state.Attributes}, state.Err == nil)
 		unmet.Keys = append(unmet.Keys, api.CheckedKey{
 			Line: max(c.line, 1), Key: k.Key, KeyBase64: k.KeyBase64, Version: state.Version, Failed: failed,
 			Value: k.Value, ValueBase64: k.ValueBase64, ContentType: k.ContentType, ContentEncoding: k.ContentEncoding,
+			Meta: unlessEmpty(k.Meta), MetaBase64: unlessEmpty(k.MetaBase64),
+			Expires: k.Expires, TTL: int64((state.TTL + time.Second - 1) / time.Second),
 		})
 	}
 	return unmet
+}
+
+func unlessEmpty[M ~map[string]string](meta M) *M {
+	if len(meta) == 0 {
+		return nil
+	}
+	return &meta
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -60,4 +61,17 @@ func TestAWriteRunsAgainIfItsConditionHoldsByThen(t *testing.T) {
 	h.twin.mu.Unlock()
 	require.Equal(t, 204, h.do(http.MethodPut, "/v1/kv/k?current=true", []byte("new"), "If-Match: *").StatusCode)
 	require.Equal(t, "new", string(h.do(http.MethodGet, "/v1/kv/k", nil).body))
+}
+
+func TestCurrentValueHasItsTTLAndMetadata(t *testing.T) {
+	h, value := start(t), strings.Repeat("\x01", 100_000)
+	h.do(http.MethodPut, "/v1/kv/k?ttl=1h", []byte(value), "Kring-Meta-Value: ann", "Kring-Meta-Raw: \xff")
+	k := h.do(http.MethodPut, "/v1/kv/k?current=true", nil, "If-None-Match: *").problem(t).Keys[0]
+	require.True(t, *k.Value == value)
+	require.Equal(t, &map[string]string{"value": "ann"}, k.Meta)
+	require.Equal(t, &map[string]string{"raw": "_w"}, k.MetaBase64)
+	require.InDelta(t, 3600, k.TTL, 600)
+	expires := time.Now().Add(time.Hour).UTC().Truncate(time.Second)
+	h.twin.put("k", "v", client.Attributes{Expires: expires})
+	require.Equal(t, &expires, h.do(http.MethodPut, "/v1/kv/k?current=true", nil, "If-None-Match: *").problem(t).Keys[0].Expires)
 }

@@ -42,13 +42,10 @@ func (srv *Server) getElements(x *exchange.Exchange, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	var page any
-	err = x.Fetch(timeout, 1, false, func(ctx context.Context) (int, error) {
-		return 0, srv.core.Reads.Run(ctx, srv.core.Limits.MostRead(limit), func(ctx context.Context) (err error) {
-			page, err = srv.keys.Elements(ctx, key, from, limit)
-			return err
-		})
-	}, nil) // a page is too short to be counted
+	page, err := exchange.Fetch(x, timeout, 1, func(ctx context.Context) (any, int, error) {
+		page, err := srv.keys.Elements(ctx, key, from, limit)
+		return page, 0, err // a page is too short to be counted
+	})
 	if err != nil {
 		return err
 	}

@@ -68,11 +68,11 @@ func (srv *Server) read(x *exchange.Exchange, r *http.Request, call readCall) (v
 			return v, false, err
 		}
 	}
-	err = x.Fetch(timeout, 1, r.Method == http.MethodGet, func(ctx context.Context) (size int, err error) {
-		v, err = call(ctx, key)
+	v, err = exchange.Fetch(x, timeout, 1, func(ctx context.Context) (client.Value, int, error) {
+		v, err := call(ctx, key)
 		x.Node = time.Since(x.Started)
-		return len(v.Value), err
-	}, func() { v = client.Value{} })
+		return v, len(v.Value), err
+	})
 	x.SetOrigin(&v.Result)
 	if waits && kverr.CodeOf(err) == kverr.NotFound {
 		x.SetETag(absentVersion)

@@ -111,13 +111,13 @@ func TestBusy(t *testing.T) {
 }
 
 func TestBodiesAreBoundedTogether(t *testing.T) {
-	h := start(t, func(c *settings) { c.MaxValueBytes, c.MaxBodyBytes = 1<<20, 1<<20 })
+	h := start(t, func(c *settings) { c.MaxValueBytes, c.MaxBodyBytes = 1<<20, 1_200_000 })
 	c := h.dial()
 	defer c.Close()
 	_, err := fmt.Fprintf(c, "PUT /v1/kv/a HTTP/1.1\r\nHost: %s\r\nContent-Length: 1000000\r\n\r\n", h.address)
 	require.NoError(t, err)
 	await.Until(t, "a megabyte is held", func() bool { return h.server.core.Bodies.Used() == 1000000 })
-	a := h.do(http.MethodPut, keyPrefix+"b?timeout=10ms", make([]byte, 100_000))
+	a := h.do(http.MethodPut, keyPrefix+"b?timeout=10ms", make([]byte, 300_000))
 	require.Equal(t, 503, a.StatusCode)
 	require.Equal(t, "busy", a.problem(t).Code)
 	require.Equal(t, 201, h.do(http.MethodPut, keyPrefix+"b", []byte("small")).StatusCode)

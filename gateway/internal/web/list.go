@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"net/http"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -14,6 +16,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/folder"
 	"github.com/kringdb/kring/internal/parse"
@@ -28,8 +31,7 @@ const (
 	maxPageKeys   = 10_000
 	maxPageBytes  = 8 << 20 // of keys and values
 	listTimeout   = 10 * time.Second
-	pageCopies    = 3                // a page is in memory as the answers of the nodes, as keys and as JSON
-	streamWrites  = 32 << 10         // bytes that are sent at a time
+	streamWrites  = jsonout.WriteBytes
 	streamPatient = 10 * time.Second // for the client to receive one write
 	listPatience  = 10 * time.Minute // the same for a listing, whose reader may store the keys or be a person
 	ndjson        = "application/x-ndjson"
@@ -77,7 +79,7 @@ func (srv *Server) listKeys(x *exchange.Exchange, r *http.Request) error {
 	if !counts {
 		return srv.sendPage(x, timeout, l)
 	}
-	ctx, cancel, err := x.EnterListing(timeout, core.ListingCost)
+	ctx, cancel, err := x.Enter(timeout, exchange.Listing)
 	if err != nil {
 		return err
 	}
@@ -169,52 +171,67 @@ func (l *listing) resume(text string) error {
 
 // fillPage collects the keys of a page, and returns the cursor of the next one; empty: there is none.
 func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cursor string, err error) {
-	// JSON can be six times as long as the values. Such a page would wait until no other client holds any memory.
-	longest := max(int(srv.core.Answers.Limit())/2, maxPageBytes*3/2)
+	longest := max(int(srv.core.Limits.MaxAnswerBytes)/2, maxPageBytes*3/2) // keys can be six times as long in JSON
 	var last []byte
 	size, counted := 0, 0
-	for item, err := range srv.keys.Scan(ctx, l.Range) {
-		if err != nil {
+	var arrived atomic.Int64 // of the next key; the page is charged for it once it is added
+	full := false
+	var refused atomic.Bool // the value that follows a full page is not needed
+	scanning := admission.WithMeter(ctx, func(bytes int) bool {
+		arrived.Add(int64(bytes))
+		refused.Store(full)
+		return !full && admission.Meter(ctx, bytes)
+	})
+	for item, err := range srv.keys.Scan(scanning, l.Range) {
+		if err != nil && !refused.Load() {
 			return "", err
 		}
-		if page.keys+page.folders == l.page || size >= maxPageBytes || page.size() >= longest {
+		if full {
 			return l.cursor(last), nil
 		}
 		if err := page.add(&item, l.Values); err != nil {
 			return "", err
 		}
-		if more := page.size() - counted; more >= streamWrites {
+		counted += int(arrived.Swap(0))
+		if more := page.size() - counted; more >= streamWrites || more < 0 {
 			if !admission.Meter(ctx, more) {
-				return "", srv.core.Answers.Full
+				return "", core.ErrNoRoom
 			}
 			counted += more
 		}
 		size, last = size+len(item.Key)+len(item.Value), item.Key
+		full = page.keys+page.folders == l.page || size >= maxPageBytes || page.size() >= longest
 	}
 	return "", nil
 }
 
 func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *listing) error {
 	l.Limit = l.page + 1 // the one more says whether there is a next page
-	most := l.Limit * core.MaxKeyBytes
-	if l.Values {
-		most += srv.core.Limits.MostRead(l.Limit)
-	}
-	page, cursor := newPageText(), ""
-	defer page.release()
-	err := x.FetchPage(timeout, pageCopies*min(most, maxPageBytes), func(ctx context.Context) (size int, err error) {
-		cursor, err = srv.fillPage(ctx, l, page)
-		return page.size(), err
-	}, page.drop)
+	page, err := exchange.Fetch(x, timeout, exchange.Listing, func(ctx context.Context) (*pageText, int, error) {
+		var slot admission.Ticket
+		defer slot.Leave()
+		var noSlot, err error
+		awaitSlot := func() bool {
+			if !srv.core.Pages.Resize(&slot, x.Caller, 1, false) {
+				x.LeaveGate()
+				slot, noSlot = srv.core.Pages.Enter(ctx, admission.Request{Caller: x.Caller, Cost: 1, Steady: true})
+			}
+			return noSlot == nil
+		}
+		page := newPageText()
+		page.next, err = srv.fillPage(admission.WithCostly(ctx, awaitSlot), l, page)
+		return page, page.size(), cmp.Or(noSlot, err)
+	})
 	if err != nil {
 		return err
 	}
-	if cursor != "" {
+	defer page.release()
+	if page.next != "" {
 		next := x.Request.URL.Query()
-		next.Set("cursor", cursor)
+		next.Set("cursor", page.next)
 		x.Header()["Link"] = []string{"<" + api.KeysPath + "?" + next.Encode() + `>; rel="next"`}
 	}
-	x.AnswerAs(http.StatusOK, "application/json", page.end(cursor))
+	x.AnswerText(http.StatusOK, "application/json", page.end())
 	return nil
 }
 
@@ -235,29 +252,30 @@ func (srv *Server) sendCount(ctx context.Context, x *exchange.Exchange, l *listi
 type listStream struct {
 	exchange *exchange.Exchange
 	listing  *listing
-	text     []byte // lines that are not yet sent
+	text     jsonout.Text // lines that are not yet sent
 	keys     uint64
 	last     []byte
+
+	waiting  sync.Mutex // the pages of a collection arrive concurrently
+	noMemory error
 }
 
 // streamKeys sends all keys. A line that has error ends a stream that could not be completed.
 func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
-	if err := x.AwaitAnswer(srv.memoryOfStream(x.Context(), l.Range)); err != nil {
-		return err
-	}
-	s := &listStream{exchange: x, listing: l}
-	s.text = make([]byte, 0, streamWrites+4<<10)
+	x.Memory.Caller = x.Caller
+	s := &listStream{exchange: x, listing: l, text: jsonout.Text{Inline: streamWrites}}
 	longest := int(2 * srv.core.Limits.MaxValueBytes)
-	for item, err := range srv.keys.Export(x.Context(), l.Range) {
+	for item, err := range srv.keys.Export(admission.WithMeter(x.Context(), s.awaitMemory), l.Range) {
 		if err != nil {
-			return s.fail(kverr.As(err))
+			return s.fail(kverr.As(cmp.Or(s.noMemory, err)))
 		}
-		s.text = appendKey(s.text, &item, l.Values, longest)
+		appendKey(&s.text, &item, l.Values, longest)
+		x.Memory.Set(max(s.text.Held()-streamWrites, 0)) // a connection has memory for one write
 		if item.Attributes.ContentType != tree.PartType {
 			s.last = item.Key
 			s.keys++
 		}
-		if len(s.text) < streamWrites {
+		if s.text.Held() < streamWrites {
 			continue
 		}
 		if _, err := x.Rights(); err != nil {
@@ -268,12 +286,26 @@ func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
 		}
 	}
 	if l.summary {
-		s.text = append(s.text, encodeLine(api.KeyTotal{Complete: true, Keys: s.keys})...)
+		s.text.JSON = append(s.text.JSON, encodeLine(api.KeyTotal{Complete: true, Keys: s.keys})...)
 	}
 	if err := s.flush(); err != nil {
 		return s.abort()
 	}
 	return nil
+}
+
+// awaitMemory is the meter of a stream, which cannot start again and therefore waits where it is.
+func (s *listStream) awaitMemory(bytes int) bool {
+	s.waiting.Lock()
+	defer s.waiting.Unlock()
+	switch x := s.exchange; {
+	case s.noMemory != nil:
+	case x.Status == 0:
+		s.noMemory = x.AwaitMemory(&x.Memory, bytes)
+	default:
+		s.noMemory = x.Memory.Wait(x.Context(), admission.Request{Cost: bytes, Deadline: time.Now().Add(listPatience)})
+	}
+	return s.noMemory == nil
 }
 
 // flush sends the collected lines. The first call sends the header, also if there are no lines.
@@ -282,17 +314,16 @@ func (s *listStream) flush() error {
 	if x.Status == 0 {
 		x.BeginStream(ndjson)
 	}
-	err := x.WriteWithin(listPatience, s.text)
-	s.text = s.text[:0]
-	return err
+	defer x.Memory.Close()
+	return x.DrainWithin(listPatience, &s.text)
 }
 
 // fail ends a stream that cannot be completed. If nothing was sent, the answer is the error.
 func (s *listStream) fail(e *kverr.Error) error {
-	if s.exchange.Status == 0 && len(s.text) == 0 {
+	if s.exchange.Status == 0 && s.text.Held() == 0 {
 		return e
 	}
-	s.text = append(s.text, encodeLine(map[string]any{
+	s.text.JSON = append(s.text.JSON, encodeLine(map[string]any{
 		"error": e.Error(), "code": kverr.Name(e.Code), "retryable": kverr.Retryable(e.Code), "next": s.listing.cursor(s.last),
 	})...)
 	_ = s.flush() // the client has gone, or learns it from the end of the connection

@@ -1,7 +1,6 @@
 package web
 
 import (
-	"encoding/base64"
 	"maps"
 	"slices"
 	"strconv"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -37,47 +37,74 @@ func viewKey(item *client.Item, values bool) api.Key {
 	return k
 }
 
+// outlineKey is viewKey with a placeholder for the value, which jsonout.Text.Object replaces.
+func outlineKey(item client.Item, values bool) api.Key {
+	if utf8.Valid(item.Value) {
+		item.Value = nil
+	} else {
+		item.Value = []byte{0xff}
+	}
+	return viewKey(&item, values)
+}
+
+// appendLineString appends a string as encodeLine does.
+func appendLineString(to, s []byte) []byte {
+	return jsontext.EscapeLineEnds(appendPageString(to, s), len(to))
+}
+
+// appendShortString appends a string with only the escapes that a line needs.
+func appendShortString(to, s []byte) []byte {
+	return jsontext.EscapeLineEnds(jsontext.AppendString(to, s), len(to))
+}
+
 // appendKey appends the JSON of a key or folder as a line. It has the fields of viewKey. A text whose JSON takes more than longest bytes
 // becomes value_base64, so that POST /v1/batch accepts the line.
-func appendKey(text []byte, item *client.Item, values bool, longest int) []byte {
+func appendKey(to *jsonout.Text, item *client.Item, values bool, longest int) {
 	if item.Folder {
 		var f api.Folder
 		f.Prefix, f.PrefixBase64 = exchange.TextOrBase64(item.Key)
-		return append(text, encodeLine(f)...)
+		to.JSON = append(to.JSON, encodeLine(f)...)
+		return
 	}
-	begin := len(text)
+	text := to.JSON
 	if utf8.Valid(item.Key) {
-		text = jsontext.AppendString(append(text, `{"key":`...), item.Key)
+		text = appendShortString(append(text, `{"key":`...), item.Key)
 	} else {
-		text = appendBase64(append(text, `{"key_base64":`...), item.Key)
+		text = jsonout.Base64(append(text, `{"key_base64":`...), item.Key)
 	}
 	text = strconv.AppendUint(append(text, `,"version":`...), item.Version, 10)
 	text = strconv.AppendUint(append(text, `,"bytes":`...), item.Size, 10)
 	a := &item.Attributes
 	if values {
-		text = appendValue(text, item.Value, longest)
-		text = appendField(text, `,"content_type":`, textOf(a.ContentType))
+		to.JSON = text
+		appendValue(to, item.Value, longest)
+		text = appendField(to.JSON, `,"content_type":`, textOf(a.ContentType))
 		text = appendField(text, `,"content_encoding":`, textOf(a.ContentEncoding))
 		plain, encoded := splitMeta(a.Metadata)
 		text = appendMeta(text, `,"meta":{`, plain)
-		text = appendMeta(text, `,"meta_base64":{`, encoded)
+		text = jsontext.EscapeLineEnds(appendMeta(text, `,"meta_base64":{`, encoded), len(to.JSON))
 	}
 	if !a.Expires.IsZero() {
 		text = a.Expires.UTC().AppendFormat(append(text, `,"expires":"`...), time.RFC3339Nano)
 		text = append(text, '"')
 	}
-	return append(jsontext.EscapeLineEnds(text, begin), "}\n"...)
+	to.JSON = append(text, "}\n"...)
 }
 
-func appendValue(text, value []byte, longest int) []byte {
-	if utf8.Valid(value) {
-		begin := len(text)
-		if text = jsontext.AppendString(append(text, `,"value":`...), value); len(text)-begin <= longest {
-			return text
-		}
-		text = text[:begin]
+func appendValue(to *jsonout.Text, value []byte, longest int) {
+	asText := utf8.Valid(value)
+	if asText && len(`,"value":""`)+len(value)*len(`\u0000`) > longest {
+		trial := jsonout.Text{JSON: []byte(`,"value":`)}
+		trial.String(value, jsontext.AppendString)
+		asText = trial.Len() <= longest
 	}
-	return appendBase64(append(text, `,"value_base64":`...), value)
+	if asText {
+		to.JSON = append(to.JSON, `,"value":`...)
+		to.String(value, appendShortString)
+	} else {
+		to.JSON = append(to.JSON, `,"value_base64":`...)
+		to.String(value, nil)
+	}
 }
 
 func appendMeta(text []byte, separator string, meta map[string]string) []byte {
@@ -127,8 +154,4 @@ func appendField(text []byte, name, value string) []byte {
 		return text
 	}
 	return jsontext.AppendString(append(text, name...), value)
-}
-
-func appendBase64(text, b []byte) []byte {
-	return append(base64.RawURLEncoding.AppendEncode(append(text, '"'), b), '"')
 }

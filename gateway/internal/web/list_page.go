@@ -7,21 +7,23 @@ import (
 	"sync"
 	"unicode/utf8"
 
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // pageText is the JSON of a page of keys, byte for byte as Exchange.SendJSON writes an api.Keys. encoding/json would take more time
 // than all other steps of a listing together, so pageText writes the usual keys itself.
 type pageText struct {
-	text []byte
+	jsonout.Text
 	keys int
+	next string // the cursor of the next page; empty: this is the last
 
 	folders                  int
 	prefixes, prefixesBase64 []byte // the elements of these arrays, each after a comma
 }
 
-// keptPageBytes is the largest buffer that is kept for the next page.
-const keptPageBytes = 1 << 20
+// inlinePageBytes of a page are encoded at once. The others are encoded twice, the first time for Content-Length.
+const inlinePageBytes = 256 << 10
 
 const pageStart = "{\n  \"keys\": ["
 
@@ -30,19 +32,15 @@ var pageTexts = sync.Pool{New: func() any { return new(pageText) }}
 // newPageText returns an empty page. The caller must release it.
 func newPageText() *pageText {
 	p := pageTexts.Get().(*pageText)
-	*p = pageText{text: append(p.text[:0], pageStart...)}
+	*p = pageText{Text: jsonout.Text{JSON: append(p.JSON, pageStart...), Inline: inlinePageBytes}}
 	return p
 }
 
-// drop empties the page, and frees its memory.
-func (p *pageText) drop() { *p = pageText{text: []byte(pageStart)} }
-
-func (p *pageText) size() int { return len(p.text) + len(p.prefixes) + len(p.prefixesBase64) }
+func (p *pageText) size() int { return p.Held() + len(p.prefixes) + len(p.prefixesBase64) }
 
 func (p *pageText) release() {
-	if cap(p.text) <= keptPageBytes {
-		pageTexts.Put(p)
-	}
+	p.Reset()
+	pageTexts.Put(p)
 }
 
 // add adds a key or a folder. values adds its value and attributes.
@@ -51,8 +49,8 @@ func (p *pageText) add(item *client.Item, values bool) error {
 		p.addFolder(item.Key)
 		return nil
 	}
-	text, a := p.text, &item.Attributes
-	if need := len(item.Key) + len(item.Value) + 256; cap(text)-len(text) < need {
+	text, a := p.JSON, &item.Attributes
+	if need := len(item.Key) + 256; cap(text)-len(text) < need {
 		text = append(make([]byte, 0, 2*len(text)+need), text...) // append would grow it by only a quarter
 	}
 	p.keys++
@@ -63,23 +61,26 @@ func (p *pageText) add(item *client.Item, values bool) error {
 	usual := len(item.Key) > 0 && utf8.Valid(item.Key) && a.Expires.IsZero() &&
 		(!values || utf8.Valid(item.Value) && a.ContentEncoding == "" && len(a.Metadata) == 0)
 	if !usual {
-		encoded, err := json.MarshalIndent(viewKey(item, values), "    ", "  ")
+		encoded, err := json.MarshalIndent(outlineKey(*item, values), "    ", "  ")
 		if err != nil {
 			return fmt.Errorf("encoding the answer: %w", err)
 		}
-		p.text = append(text, encoded...)
+		p.JSON = text
+		p.Object(encoded, item.Value, appendPageString)
 		return nil
 	}
 	text = appendPageString(append(text, "{\n      \"key\": "...), item.Key)
 	text = strconv.AppendUint(append(text, ",\n      \"version\": "...), item.Version, 10)
 	text = strconv.AppendUint(append(text, ",\n      \"bytes\": "...), item.Size, 10)
 	if values {
-		text = appendPageString(append(text, ",\n      \"value\": "...), item.Value)
+		p.JSON = append(text, ",\n      \"value\": "...)
+		p.String(item.Value, appendPageString)
+		text = p.JSON
 	}
 	if values && a.ContentType != "" {
 		text = appendPageString(append(text, ",\n      \"content_type\": "...), textOf(a.ContentType))
 	}
-	p.text = append(text, "\n    }"...)
+	p.JSON = append(text, "\n    }"...)
 	return nil
 }
 
@@ -88,29 +89,29 @@ func (p *pageText) addFolder(name []byte) {
 	if utf8.Valid(name) {
 		p.prefixes = appendPageString(append(p.prefixes, ",\n    "...), name)
 	} else {
-		p.prefixesBase64 = appendBase64(append(p.prefixesBase64, ",\n    "...), name)
+		p.prefixesBase64 = jsonout.Base64(append(p.prefixesBase64, ",\n    "...), name)
 	}
 }
 
 func (p *pageText) addArray(name string, elements []byte) {
 	if len(elements) > 0 {
-		p.text = fmt.Appendf(p.text, ",\n  %q: [%s\n  ]", name, elements[1:])
+		p.JSON = fmt.Appendf(p.JSON, ",\n  %q: [%s\n  ]", name, elements[1:])
 	}
 }
 
-// end returns the whole text. next is the cursor of the next page; empty: this is the last.
-func (p *pageText) end(next string) []byte {
+// end returns the whole text.
+func (p *pageText) end() *jsonout.Text {
 	if p.keys > 0 {
-		p.text = append(p.text, "\n  "...)
+		p.JSON = append(p.JSON, "\n  "...)
 	}
-	p.text = append(p.text, ']')
+	p.JSON = append(p.JSON, ']')
 	p.addArray("prefixes", p.prefixes)
 	p.addArray("prefixes_base64", p.prefixesBase64)
-	if next != "" {
-		p.text = appendPageString(append(p.text, ",\n  \"next\": "...), next)
+	if p.next != "" {
+		p.JSON = appendPageString(append(p.JSON, ",\n  \"next\": "...), p.next)
 	}
-	p.text = append(p.text, "\n}\n"...)
-	return p.text
+	p.JSON = append(p.JSON, "\n}\n"...)
+	return &p.Text
 }
 
 // appendPageString appends UTF-8 as a JSON string, with the escapes of encoding/json.

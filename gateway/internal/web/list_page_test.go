@@ -2,12 +2,14 @@ package web
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -20,24 +22,34 @@ func FuzzPageText(f *testing.F) {
 	for _, text := range []string{"", "plain", string(ascii), "é€\u2027\u2028\u2029\u202a😀\ufffd", "\xff", "\xe2\x80"} {
 		f.Add(text, "value", "")
 		f.Add("key", text, "next")
+		f.Add(`"value":`, strings.Repeat(text, 20_000/(len(text)+1)), "")
 		f.Add("key", "value", text)
 	}
 	f.Fuzz(func(t *testing.T, key, value, other string) {
 		for _, a := range []client.Attributes{
-			{}, {ContentType: other}, {ContentEncoding: other}, {Metadata: map[string]string{"name": other}}, {Expires: time.Unix(1e9, 0)},
+			{}, {ContentType: other}, {ContentEncoding: other}, {Metadata: map[string]string{"value": other}}, {Expires: time.Unix(1e9, 0)},
 		} {
 			for keys := range 4 {
 				item := client.Item{Key: []byte(key), Version: 7, Size: uint64(len(value)), Value: []byte(value), Attributes: a}
 				page, want := newPageText(), api.Keys{Keys: []api.Key{}, Next: textOf(other)}
+				page.Inline = keys % 2 * inlinePageBytes
 				for i := range keys {
 					require.NoError(t, page.add(&item, i != 1))
 					want.Keys = append(want.Keys, viewKey(&item, i != 1))
 				}
 				text, err := json.MarshalIndent(want, "", "  ")
 				require.NoError(t, err)
-				require.Equal(t, string(text)+"\n", string(page.end(want.Next)))
+				page.next = want.Next
+				require.Equal(t, string(text)+"\n", string(encoded(page.end())))
 				page.release()
 			}
 		}
 	})
+}
+
+func encoded(text *jsonout.Text) (all []byte) {
+	for piece := range text.Pieces {
+		all = append(all, piece...)
+	}
+	return all
 }

@@ -10,9 +10,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
-	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
-	"github.com/kringdb/kring/ring/client"
 )
 
 var (
@@ -73,13 +71,6 @@ func (srv *Server) mayDelete(r *http.Request, prefix []byte) error {
 // deleteFor deletes a prefix for the sender of r, whose right the caller has checked. It stops when the sender loses the
 // right, or when the gateway stops. progress may be nil.
 func (srv *Server) deleteFor(ctx context.Context, r *http.Request, prefix []byte, progress func(uint64) error) (uint64, error) {
-	if size := srv.memoryOfStream(ctx, client.Range{Prefix: prefix}); size > 0 {
-		held, err := srv.core.Answers.Enter(ctx, admission.Request{Caller: admission.CallerOf(ctx), Cost: size})
-		if err != nil {
-			return 0, err
-		}
-		defer held.Leave()
-	}
 	return srv.keys.DeletePrefix(ctx, prefix, func(deleted uint64) error {
 		select {
 		case <-srv.core.Ending():

@@ -59,14 +59,12 @@ type Server struct {
 	origins     *originCheck
 	proxies     proxies
 	admin       *admin.Admin
-	overdraft   *admission.Budget // see batchMemory.growLine
 	watchers    watchers
 }
 
 // New builds the door. It starts nothing.
 func New(c *core.Core, config Config) (*Server, error) {
 	srv := &Server{core: c, keys: collections.New(c), config: config, mux: chi.NewRouter()}
-	srv.overdraft = admission.NewTurns(1)
 	srv.watchers.open = core.NewBudget(admission.NewSlots(int64(cmp.Or(config.MaxWatchers, defaultMaxWatchers))),
 		"watchers: use another gateway, or give it more memory and open files")
 	srv.watchers.polls = core.NewBudget(admission.NewSlots(int64(min(c.Limits.MaxInFlight, c.Limits.MaxConnections)/2)),

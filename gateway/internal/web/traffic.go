@@ -71,7 +71,7 @@ func (b *batch) observe(op *lineOp, answer *batchAnswer, began time.Time) {
 	if op.allowed {
 		b.server.core.Observe(time.Since(began), answer.outage)
 	}
-	bytes := len(op.key) + len(op.value) + len(answer.text) + answer.held
+	bytes := len(op.key) + len(op.value) + len(answer.text) + len(answer.value)
 	b.server.core.Traffic.Observe(op.kind != client.OpGet, bytes, func() traffic.Request {
 		r := b.exchange.Request
 		out := b.server.sentBy(exchange.TokenOf(r), b.server.proxies.senderOf(r))

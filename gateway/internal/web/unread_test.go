@@ -145,7 +145,7 @@ func TestBodiesThatAreReadKeepTheConnection(t *testing.T) {
 // TestValuesBeingSentAreBounded has a client that stalls in the middle of a large value.
 func TestValuesBeingSentAreBounded(t *testing.T) {
 	const size = 16 << 20 // more than the kernel buffers for a client that stalls
-	h := start(t, func(c *settings) { c.MaxAnswerBytes = size / 2 })
+	h := start(t, func(c *settings) { c.MaxAnswerBytes = size/14*8 + 64 })
 	h.twin.put("large", string(make([]byte, size)), client.Attributes{})
 	h.twin.put("other", string(make([]byte, core.SmallValue+1)), client.Attributes{ContentType: "text/x", ContentEncoding: "gzip"})
 	h.twin.put("small", string(make([]byte, core.SmallValue)), client.Attributes{})
@@ -153,7 +153,7 @@ func TestValuesBeingSentAreBounded(t *testing.T) {
 	defer c.Close()
 	_, err := fmt.Fprintf(c, "GET /v1/kv/large HTTP/1.1\r\nHost: %s\r\n\r\n", h.address)
 	require.NoError(t, err)
-	await.Until(t, "one value alone is sent, whatever its size", func() bool { return h.server.core.Answers.Used() == size })
+	await.Until(t, "the value takes its client's share", func() bool { return h.server.core.Answers.Used() == size })
 
 	a := h.do(http.MethodGet, keyPrefix+"other?timeout=200ms", nil)
 	require.Equal(t, 503, a.StatusCode)

@@ -45,6 +45,7 @@ type watcher struct {
 	partial bool // it is sending the present state
 	caller  *core.Caller
 	share   admission.Caller
+	memory  core.Charge // of the value that it reads
 	stop    context.CancelFunc
 	out     *watchOutput // nil until the header is sent; set with watchers.mu held
 }
@@ -66,7 +67,7 @@ func (srv *Server) watchKeys(x *exchange.Exchange, r *http.Request) error {
 	var ctx context.Context
 	// The watcher outlives the request, and must not keep it in memory.
 	w.share = admission.Caller{Client: strings.Clone(x.Caller.Client), Patient: true}
-	ctx, w.stop = context.WithCancel(admission.WithCaller(context.Background(), w.share))
+	ctx, w.stop = context.WithCancel(w.metered(context.Background()))
 	if err := srv.watchers.add(w); err != nil {
 		w.stop()
 		x.CloseAfter() // refused watchers must not use up the connections of other clients
@@ -146,6 +147,7 @@ func (w *watcher) sendHeader(x *exchange.Exchange) {
 // checks the rights before each batch, and even an idle watch has one every 15 s.
 func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- error, opened <-chan struct{}) {
 	defer w.server.watchers.remove(w)
+	defer w.memory.Close()
 	first := true
 	for batch, err := range batches {
 		if err == nil {
@@ -207,6 +209,7 @@ func (w *watcher) send(first bool, batch []*client.Change, failure error) error 
 	if len(batch) == 0 && failure == nil {
 		text = append(text, '\n') // keeps proxies from closing the connection
 	}
+	w.memory.Close()
 	counted := w.partial
 	if counted {
 		release, err := w.holdState(batch)
@@ -226,9 +229,9 @@ func (w *watcher) send(first bool, batch []*client.Change, failure error) error 
 			}
 			text = text[:0]
 		}
-		if !large || counted {
+		if !large {
 			text = w.server.watchers.encoder.append(text, change, w.lines)
-		} else if err := w.sendLarge(change); err != nil {
+		} else if err := w.sendLarge(change, counted); err != nil {
 			return err
 		}
 	}

@@ -1,12 +1,14 @@
 package web
 
 import (
+	"math"
 	"strconv"
 	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/jsontext"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -43,14 +45,17 @@ func (e *changeEncoder) append(text []byte, c *client.Change, lines bool) []byte
 		return append(text, known.text...)
 	}
 	begin := len(text)
-	if text = appendChange(text, c, lines); len(text)-begin <= maxEncodedBytes {
+	inline := jsonout.Text{JSON: text, Inline: math.MaxInt}
+	appendChange(&inline, c, lines)
+	if text = inline.JSON; len(text)-begin <= maxEncodedBytes {
 		slot.Store(&encodedChange{c, string(text[begin:])})
 	}
 	return text
 }
 
 // appendChange appends a put or a delete. Both formats have the same JSON: that of a listing, with the event in front.
-func appendChange(text []byte, c *client.Change, lines bool) []byte {
+func appendChange(to *jsonout.Text, c *client.Change, lines bool) {
+	text := to.JSON
 	if !lines {
 		text = append(append(append(text, "event: "...), c.Kind.String()...), "\ndata: "...)
 	}
@@ -58,13 +63,12 @@ func appendChange(text []byte, c *client.Change, lines bool) []byte {
 	if c.Expired {
 		text = append(text, `,"expired":true`...)
 	}
-	brace := len(text)
-	text = appendKey(text, &c.Item, c.Value != nil, 2*len(c.Value)+maxEncodedBytes)
-	text[brace] = ','
+	to.JSON = text
+	appendKey(to, &c.Item, c.Value != nil, 2*len(c.Value)+maxEncodedBytes)
+	to.JSON[len(text)] = ',' // in place of the brace
 	if !lines {
-		text = append(text, '\n')
+		to.JSON = append(to.JSON, '\n')
 	}
-	return text
 }
 
 // appendPosition appends an event without a key. A server-sent event always has data, because libraries ignore the ID of

@@ -1,18 +1,29 @@
 package web
 
 import (
+	"context"
 	"sync"
 
 	"github.com/kringdb/kring/gateway/internal/core"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // A watcher holds its batch until its client has read it. Thousands of watchers may do that at once. So large values and
-// the present state count against Config.MaxAnswerBytes. Above its share, a watch ends with "busy", and its client resumes.
+// the present state count against Core.Answers. Above its share, a watch ends with "busy", and its client resumes.
 
 // changeBytes is the memory of a change without its contents.
 const changeBytes = 192
+
+// metered returns the context of the watch. Each value that it reads replaces the one before in w.memory, because a
+// large value ends its batch.
+func (w *watcher) metered(ctx context.Context) context.Context {
+	c := w.server.core
+	w.memory = core.Charge{Memory: c.Answers, Caller: w.share}
+	ctx = admission.WithReadAhead(admission.WithCaller(ctx, w.share), c.ReadAhead.Budget.Budget)
+	return admission.WithMeter(ctx, func(bytes int) bool { return bytes < 0 || w.memory.Try(bytes) && w.memory.Try(-bytes) })
+}
 
 // holdState counts a batch of the present state. Watchers do not share such batches.
 func (w *watcher) holdState(batch []*client.Change) (release func(), err error) {
@@ -34,8 +45,14 @@ type largeChange struct {
 	lines  bool
 }
 
+func (c largeChange) encode() *jsonout.Text {
+	text := &jsonout.Text{Inline: inlinePageBytes}
+	appendChange(text, c.change, c.lines)
+	return text
+}
+
 type largeText struct {
-	get     func() []byte
+	get     func() *jsonout.Text
 	release func() // of Core.Answers, where it counts for its first sender
 	senders int
 }
@@ -51,7 +68,7 @@ func (srv *Server) holdLarge(c largeChange, sender admission.Caller) (*largeText
 		if err != nil {
 			return nil, err
 		}
-		text = &largeText{release: release, get: sync.OnceValue(func() []byte { return appendChange(nil, c.change, c.lines) })}
+		text = &largeText{release: release, get: sync.OnceValue(c.encode)}
 		if all.sending == nil {
 			all.sending = make(map[largeChange]*largeText)
 		}
@@ -73,13 +90,25 @@ func (srv *Server) releaseLarge(c largeChange) {
 	}
 }
 
-// sendLarge writes a change with a large value.
-func (w *watcher) sendLarge(change *client.Change) error {
+// sendLarge writes a change with a large value. counted says that holdState has counted it.
+func (w *watcher) sendLarge(change *client.Change, counted bool) error {
 	c := largeChange{change, w.lines}
+	if counted {
+		return w.writeText(c.encode())
+	}
 	text, err := w.server.holdLarge(c, w.share)
 	if err != nil {
 		return w.refuse(err)
 	}
 	defer w.server.releaseLarge(c)
-	return w.write(text.get())
+	return w.writeText(text.get())
+}
+
+func (w *watcher) writeText(text *jsonout.Text) error {
+	for piece := range text.Pieces {
+		if err := w.write(piece); err != nil {
+			return err
+		}
+	}
+	return nil
 }

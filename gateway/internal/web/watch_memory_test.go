@@ -35,7 +35,7 @@ type slowWatchers struct {
 func startSlowWatchers(t *testing.T) slowWatchers {
 	batches := make(chan []*client.Change)
 	s := slowWatchers{start(t, func(c *settings) {
-		c.Client, c.MaxAnswerBytes = scripted{c.Client.(*twin), batches}, 150_000
+		c.Client, c.MaxAnswerBytes = scripted{c.Client.(*twin), batches}, 150_000/2
 	}), batches}
 	s.server.watchers.places.patience = time.Hour // the test decides when they read
 	return s
@@ -93,7 +93,7 @@ func TestWatchersShareALargeValue(t *testing.T) {
 	require.EqualValues(t, 100_000, s.server.core.Answers.Used())
 	s.requireBusy(s.stall(putOf(100_000)))
 	for _, lines := range same {
-		require.Equal(t, string(appendChange(nil, put[0], true)), s.line(lines))
+		require.Equal(t, string(new(changeEncoder).append(nil, put[0], true)), s.line(lines))
 	}
 	require.Equal(t, putLine, s.line(same[0]))
 	s.awaitRelease()

@@ -51,7 +51,7 @@ func newSendPlaces(bytes int64) *sendPlaces {
 // watchMemoryShort reports whether watchers that wait for their clients hold memory that others need.
 func (srv *Server) watchMemoryShort() bool {
 	places := srv.watchers.places
-	if places.Stats().Waiting > 0 || srv.core.Answers.Used() > srv.core.Limits.MaxAnswerBytes/2 {
+	if places.Stats().Waiting > 0 || srv.core.Answers.Used() > srv.core.Answers.Limit()/2 {
 		return true
 	}
 	return int64(srv.core.Client.WatchStats().QueuedBytes) > places.queueBytes

@@ -24,6 +24,7 @@ type Queue struct {
 
 	mu      sync.Mutex
 	changed sync.Cond
+	owner   admission.Caller // of the last answer
 	chunks  []*Chunk
 	bytes   int  // in the queue, or being written
 	writing bool // drain runs
@@ -81,6 +82,7 @@ func (q *Queue) SendFor(owner admission.Caller, data []byte) (kept bool) {
 		}
 		data = data[written:]
 	}
+	q.owner = owner
 	q.enqueue(&Chunk{data: data, owner: owner})
 	return true
 }
@@ -183,12 +185,13 @@ func (q *Queue) write(data []byte) error {
 	return q.socket.SetWriteDeadline(time.Time{})
 }
 
-// AwaitRoom waits while the client has too many unread answers. It reports whether the socket still works. Clients that
-// read slowly may use half of the budget, so that the other half remains for commands in progress.
+// AwaitRoom waits while the client has too many unread answers. It reports whether the socket still works. They may
+// take a quarter of the budget, so that the connection's next command never waits for their memory.
 func (q *Queue) AwaitRoom() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for !q.failed && q.bytes > 0 && (q.bytes > maxUnreadBytes || q.budget.Used() > q.budget.Limit()/2) {
+	most := min(maxUnreadBytes, int(q.budget.Limit()/4))
+	for !q.failed && q.bytes > 0 && (q.bytes > most || q.budget.Room(q.owner) == 0) {
 		q.changed.Wait()
 	}
 	return !q.failed

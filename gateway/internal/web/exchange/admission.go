@@ -35,16 +35,29 @@ func (x *Exchange) Await(b *core.Budget, caller admission.Caller, cost int) (tic
 	if b.Resize(&ticket, caller, cost, false) {
 		return ticket, nil
 	}
-	r, began := x.turn(caller, cost), time.Now()
+	err = x.queue(x.turn(caller, cost), func(ctx context.Context, r admission.Request) (err error) {
+		ticket, err = b.Enter(ctx, r)
+		return err
+	})
+	return ticket, err
+}
+
+// AwaitMemory is Await for further bytes of a charge.
+func (x *Exchange) AwaitMemory(c *core.Charge, bytes int) error {
+	return x.queue(x.turn(x.Caller, bytes), c.Wait)
+}
+
+func (x *Exchange) queue(r admission.Request, wait func(context.Context, admission.Request) error) error {
+	began := time.Now()
 	if timeout := x.declaredTimeout(); timeout > 0 {
 		r.Deadline = began.Add(timeout - x.queued)
 	}
 	if x.Conn != nil && x.body != bodyDone { // the end of the client's data waits behind the body
 		r.Gone = x.Conn.GoneBehindBody(began)
 	}
-	ticket, err = b.Enter(x.Request.Context(), r)
+	err := wait(x.Request.Context(), r)
 	x.queued += time.Since(began)
-	return ticket, err
+	return err
 }
 
 // declaredTimeout returns the timeout of the request; 0: none. The handler reports a malformed one.
@@ -57,40 +70,26 @@ func (x *Exchange) declaredTimeout() time.Duration {
 	return cmp.Or(x.DefaultTimeout, limits.DefaultTimeout)
 }
 
-// AwaitAnswer waits until the gateway has memory for an answer of this size, and holds it until x is finished.
-func (x *Exchange) AwaitAnswer(size int) (err error) {
-	x.answer.Skip()
-	x.answer, err = x.Await(x.pool.core.Answers, x.Caller, size)
-	return err
-}
-
-// holdAnswer is AwaitAnswer for values that the gateway has read. It does not wait, and reports whether there was room.
-func (x *Exchange) holdAnswer(size int) bool {
-	return x.pool.core.Answers.Grow(&x.answer, x.Caller, core.Counted(size))
-}
-
 // Enter waits for the turn of a request with this cost. It returns the context for the calls to the cluster, which ends
 // after timeout; 0: the default. The turn ends with the header of the answer, or with that context.
 func (x *Exchange) Enter(timeout time.Duration, cost int) (context.Context, context.CancelFunc, error) {
-	return x.enter(timeout, func(ctx context.Context) (admission.Ticket, error) {
-		return x.pool.core.Admission.Enter(ctx, IsWrite(x.Request), x.turn(x.Caller, cost))
-	})
+	return x.enter(x.Context(), timeout, cost)
 }
 
-// EnterListing is Enter for a listing or a count.
-func (x *Exchange) EnterListing(timeout time.Duration, cost int) (context.Context, context.CancelFunc, error) {
-	return x.enter(timeout, func(ctx context.Context) (admission.Ticket, error) {
-		return x.pool.core.Admission.EnterListing(ctx, x.turn(x.Caller, cost))
-	})
-}
+// Listing is the cost that selects the gate for listings and counts.
+const Listing = -1
 
-func (x *Exchange) enter(timeout time.Duration, gate func(context.Context) (admission.Ticket, error)) (context.Context, context.CancelFunc, error) {
+func (x *Exchange) enter(ctx context.Context, timeout time.Duration, cost int) (context.Context, func(), error) {
 	if timeout > 0 {
 		timeout = max(timeout-x.queued, time.Millisecond)
 	}
-	ctx, cancel := x.limit(timeout)
+	ctx, cancel := x.limit(ctx, timeout)
 	var err error
-	x.ticket, err = gate(ctx)
+	if gates := x.pool.core.Admission; cost == Listing {
+		x.ticket, err = gates.EnterListing(ctx, x.turn(x.Caller, core.ListingCost))
+	} else {
+		x.ticket, err = gates.Enter(ctx, IsWrite(x.Request), x.turn(x.Caller, cost))
+	}
 	if err != nil {
 		cancel()
 		return nil, nil, err
@@ -101,47 +100,22 @@ func (x *Exchange) enter(timeout time.Duration, gate func(context.Context) (admi
 	}, nil
 }
 
-// Fetch makes a call in the request's turn, and holds the memory for the values that it returns. If they do not fit, fetch
-// drops them, waits for their memory and calls again. If the client already waits for such memory, a call that returns
-// values waits before it reads.
-func (x *Exchange) Fetch(timeout time.Duration, cost int, values bool, call func(context.Context) (size int, err error), drop func()) error {
-	size := 0
-	if answers := x.pool.core.Answers; values && answers.Stats().Waiting > 0 {
-		_, size = answers.Share(x.Caller)
-	}
-	return x.fetch(size, func() (context.Context, context.CancelFunc, error) { return x.Enter(timeout, cost) }, call, drop)
-}
+// LeaveGate ends the request's turn, because it begins to wait for something else.
+func (x *Exchange) LeaveGate() { x.ticket.Skip() }
 
-// FetchPage is Fetch for a page of a listing, which needs up to most bytes while call collects it.
-func (x *Exchange) FetchPage(timeout time.Duration, most int, call func(context.Context) (int, error), drop func()) error {
-	enter := func() (context.Context, context.CancelFunc, error) { return x.EnterListing(timeout, core.ListingCost) }
-	return x.fetch(0, enter, func(ctx context.Context) (size int, err error) {
-		err = x.pool.core.Reads.RunPage(ctx, most, func() { drop(); x.ticket.Skip() }, func(ctx context.Context) (err error) {
-			size, err = call(ctx)
-			return err
-		})
-		return size, err
-	}, drop)
-}
-
-func (x *Exchange) fetch(
-	size int, enter func() (context.Context, context.CancelFunc, error), call func(context.Context) (int, error), drop func(),
-) error {
-	for { // it repeats only while the values grow
-		if err := x.AwaitAnswer(size); err != nil {
-			return err
-		}
-		ctx, cancel, err := enter()
+// Fetch is core.Read in the request's turn. The result replaces what x.Memory has held.
+func Fetch[T any](x *Exchange, timeout time.Duration, cost int, read core.Reader[T]) (T, error) {
+	x.Memory.Close()
+	x.Memory.Caller = x.Caller
+	wait := func(bytes int) error { return x.AwaitMemory(&x.Memory, bytes) }
+	return core.Read(x.Context(), &x.Memory, wait, func(ctx context.Context) (none T, _ int, _ error) {
+		ctx, cancel, err := x.enter(ctx, timeout, cost)
 		if err != nil {
-			return err
+			return none, 0, err
 		}
-		size, err = call(ctx)
-		cancel()
-		if err != nil || x.holdAnswer(size) {
-			return err
-		}
-		drop()
-	}
+		defer cancel()
+		return read(ctx)
+	})
 }
 
 // DropBody reads the body of a flood's request without keeping it. After any other refusal, with a large body, or if the read
@@ -180,12 +154,12 @@ func (x *Exchange) Context() context.Context {
 // limit returns the context for the request's calls to the cluster. The timeout starts now. If neither the request nor
 // the configuration sets one, the Go client applies its own. limit then returns the context of the request, which needs
 // no timer and no goroutine.
-func (x *Exchange) limit(timeout time.Duration) (context.Context, context.CancelFunc) {
+func (x *Exchange) limit(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	if timeout == 0 {
 		timeout = x.pool.core.Limits.DefaultTimeout
 	}
 	if timeout == 0 {
-		return x.Context(), nothing
+		return ctx, nothing
 	}
-	return context.WithTimeout(x.Context(), timeout)
+	return context.WithTimeout(ctx, timeout)
 }

@@ -2,6 +2,7 @@ package exchange
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
-	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -50,11 +50,11 @@ func (x *Exchange) ReadBodyUpTo(limit int64, tooLarge error) (body []byte, relea
 	}
 	b := bodyReader{
 		exchange: x, started: time.Now(), control: http.NewResponseController(x.ResponseWriter),
-		limit: limit, tooLarge: tooLarge,
+		limit: limit, tooLarge: tooLarge, held: core.Charge{Memory: x.pool.core.Bodies, Caller: x.Caller},
 	}
 	// MaxBytesReader needs the writer of net/http. At the limit, it tells that writer to stop reading the body.
 	b.source = http.MaxBytesReader(x.ResponseWriter, r.Body, limit)
-	release = b.held.Leave
+	release = b.held.Close
 	if r.ContentLength > 0 {
 		body, err = b.readSized(r.ContentLength)
 	} else {
@@ -76,25 +76,20 @@ type bodyReader struct {
 	source   io.Reader
 	control  *http.ResponseController
 	started  time.Time
-	held     admission.Ticket // of Core.Bodies
+	held     core.Charge
 	limit    int64
 	tooLarge error
 }
 
-// hold counts a body of up to size bytes against the limit that all requests share. Only a body that holds nothing yet may
-// wait. The time of the body begins after that wait.
-func (b *bodyReader) hold(size int) (err error) {
-	x, bodies := b.exchange, b.exchange.pool.core.Bodies
-	switch {
-	case size <= core.SmallValue:
-	case b.held.Cost() == 0:
-		before := x.queued
-		b.held, err = x.Await(bodies, x.Caller, size)
-		b.started = b.started.Add(x.queued - before)
-	case size > b.held.Cost() && !bodies.Resize(&b.held, x.Caller, size, false):
-		err = bodies.Full
+// hold charges further bytes of the body. A wait for them does not count as the body's time.
+func (b *bodyReader) hold(bytes int) error {
+	if b.held.Try(bytes) {
+		return nil
 	}
-	return err
+	began := time.Now()
+	defer func() { b.started = b.started.Add(time.Since(began)) }()
+	b.exchange.body = bodyUnread // in HTTP/2, a deadline that has passed could not be extended
+	return cmp.Or(b.setDeadline(time.Time{}), b.exchange.AwaitMemory(&b.held, bytes))
 }
 
 func (b *bodyReader) readSized(size int64) ([]byte, error) {
@@ -122,12 +117,11 @@ func (b *bodyReader) readChunked() ([]byte, error) {
 	var body []byte
 	for {
 		if len(body) == cap(body) {
-			grown := min(max(2*cap(body), core.SmallValue), limit)
-			need := min(grown, int(b.limit))
-			if need > core.SmallValue { // it can wait only once, so it waits for the memory of a whole value
-				need = max(need, int(min(b.limit, b.exchange.pool.core.Limits.MaxValueBytes)))
+			grown := max(2*cap(body), core.SmallValue)
+			if grown >= int(b.limit) {
+				grown = limit
 			}
-			if err := b.hold(need); err != nil {
+			if err := b.hold(grown - cap(body)); err != nil {
 				return nil, err
 			}
 			body = append(make([]byte, 0, grown), body...)
@@ -139,7 +133,6 @@ func (b *bodyReader) readChunked() ([]byte, error) {
 		n, err := b.source.Read(body[len(body) : len(body)+step])
 		body = body[:len(body)+n]
 		if errors.Is(err, io.EOF) {
-			b.exchange.pool.core.Bodies.Resize(&b.held, b.exchange.Caller, min(cap(body), b.held.Cost()), false)
 			return body, nil
 		}
 		if err != nil {

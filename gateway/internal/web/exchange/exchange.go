@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/traffic"
 )
@@ -25,7 +26,8 @@ type Exchange struct {
 	Request *http.Request
 	Conn    *httpconn.Conn // nil: another server has the connection
 	Caller  admission.Caller
-	Use     core.Use // for Rights
+	Memory  core.Charge // of the answer, until the request is finished
+	Use     core.Use    // for Rights
 
 	DefaultTimeout time.Duration // of this route; 0: that of the gateway
 
@@ -50,7 +52,6 @@ type Exchange struct {
 	inLobby   time.Duration    // for the slot of its connection
 	queued    time.Duration    // in the queues of budgets
 	ticket    admission.Ticket // of a gate
-	answer    admission.Ticket // of Core.Answers
 
 	text   []byte
 	fields []field
@@ -159,5 +160,24 @@ func (x *Exchange) AnswerAs(status int, contentType string, body []byte) {
 func (x *Exchange) Send(body []byte) {
 	if _, err := x.Write(body); err != nil {
 		x.CountUnsent()
+	}
+}
+
+// AnswerText is AnswerAs for a text.
+func (x *Exchange) AnswerText(status int, contentType string, text *jsonout.Text) {
+	x.Header()["Content-Type"] = []string{contentType}
+	x.NoCache()
+	x.SetNumber("Content-Length", int64(text.Len()))
+	x.WriteHeader(status)
+	x.SendText(text)
+}
+
+// SendText is Send for a text.
+func (x *Exchange) SendText(text *jsonout.Text) {
+	for piece := range text.Pieces {
+		if _, err := x.Write(piece); err != nil {
+			x.CountUnsent()
+			return
+		}
 	}
 }

@@ -38,14 +38,15 @@ func (x *Exchange) Fail(err error) {
 	} else {
 		p = x.problemOf(kverr.As(err))
 	}
-	if unmet := (*problem.Unmet)(nil); errors.As(err, &unmet) {
-		p.Keys = unmet.Keys
-	}
 	if x.watchLater(&p) {
 		return
 	}
 	p.RequestID, x.Outcome = x.ID(), p.Code
 	delete(x.Header(), "Content-Security-Policy")
+	if unmet, ok := errors.AsType[*problem.Unmet](err); ok {
+		x.AnswerText(p.Status, "application/problem+json", unmet.Text(&p))
+		return
+	}
 	x.AnswerAs(p.Status, "application/problem+json", problem.Encode(&p))
 }
 

@@ -53,6 +53,7 @@ func (p *Pool) Begin(w http.ResponseWriter, r *http.Request) *Exchange {
 	*x = Exchange{
 		ResponseWriter: w, pool: p, Request: r, Started: now, Waits: now, requestID: incomingRequestID(r.Header),
 		number: p.numbers.Add(1), text: x.text[:0], fields: x.fields[:0], Conn: c, inLobby: waited,
+		Memory: core.Charge{Memory: p.core.Answers},
 	}
 	if r.ContentLength != 0 {
 		x.body = bodyUnread
@@ -77,7 +78,7 @@ func (x *Exchange) Finish() {
 		}
 	}
 	x.ticket.Skip()
-	x.answer.Leave()
+	x.Memory.Close()
 	took := time.Since(x.Started)
 	if x.Streams {
 		took = -1

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 )
 
 // EventsRetry is the time before a browser reconnects to a stream of server-sent events.
@@ -37,6 +38,17 @@ func (x *Exchange) WriteWithin(patience time.Duration, text []byte) error {
 		_, err = x.Write(text)
 	}
 	return err
+}
+
+// DrainWithin is WriteWithin for each piece of a text. It empties the text.
+func (x *Exchange) DrainWithin(patience time.Duration, text *jsonout.Text) error {
+	defer text.Reset()
+	for piece := range text.Pieces {
+		if err := x.WriteWithin(patience, piece); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // FlushWithin is WriteWithin, and also sends what net/http has buffered.

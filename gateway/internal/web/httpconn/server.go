@@ -56,8 +56,10 @@ func New(c *core.Core, handler http.Handler, config Config) *Server {
 		WriteTimeout:                 config.WriteTimeout,
 		MaxHeaderBytes:               config.MaxHeaderBytes,
 		// These are errors of single connections, such as clients that disconnect.
-		ErrorLog:    slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
-		BaseContext: func(net.Listener) context.Context { return admission.WithAdmitted(context.Background()) },
+		ErrorLog: slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
+		BaseContext: func(net.Listener) context.Context {
+			return admission.WithAdmitted(admission.WithReadAhead(context.Background(), c.ReadAhead.Budget.Budget))
+		},
 		ConnContext: connContext,
 		ConnState:   s.connState,
 	}

@@ -2,10 +2,12 @@
 package problem
 
 import (
+	"bytes"
 	"encoding/json"
 	"net/http"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -71,6 +73,8 @@ const statusClientGone = 499
 type Unmet struct {
 	Cause *kverr.Error
 	Keys  []api.CheckedKey
+	// AppendKey appends the JSON of one of Keys with its value; nil: they have no values.
+	AppendKey func(to *jsonout.Text, i int)
 }
 
 func (e *Unmet) Error() string { return e.Cause.Error() }
@@ -103,4 +107,19 @@ func Encode(p *api.Problem) []byte {
 		panic(err)
 	}
 	return append(body, '\n')
+}
+
+// Text is Encode for a problem with these keys.
+func (e *Unmet) Text(p *api.Problem) *jsonout.Text {
+	if e.AppendKey == nil {
+		p.Keys = e.Keys
+		return &jsonout.Text{JSON: Encode(p)}
+	}
+	text, separator := &jsonout.Text{JSON: bytes.TrimSuffix(Encode(p), []byte("}\n"))}, `,"keys":[`
+	for i := range e.Keys {
+		text.JSON, separator = append(text.JSON, separator...), ","
+		e.AppendKey(text, i)
+	}
+	text.JSON = append(text.JSON, "]}\n"...)
+	return text
 }

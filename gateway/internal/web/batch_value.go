@@ -1,0 +1,49 @@
+package web
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+
+	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/gateway/internal/redis/resp"
+)
+
+// A json.Decoder would copy the value of a line four times. json.Unmarshal copies nothing, but cannot refuse unknown
+// fields. For a long line, Unmarshal therefore finds the value, and the Decoder gets the rest.
+
+const longLine = 256 << 10
+
+// jsonSpan is a JSON value within the input of json.Unmarshal.
+type jsonSpan []byte
+
+func (s *jsonSpan) UnmarshalJSON(text []byte) error { *s = text; return nil }
+
+// unquoted is the content of a JSON string. It may share memory with the input of json.Unmarshal.
+type unquoted []byte
+
+func (u *unquoted) UnmarshalText(text []byte) error { *u = text; return nil }
+
+// cutValue returns a line without its long value, and a function that puts the value into the decoded line.
+func cutValue(text []byte) (rest []byte, restore func(*api.BatchLine)) {
+	if len(text) < longLine {
+		return text, func(*api.BatchLine) {}
+	}
+	var found struct {
+		Value  jsonSpan `json:"value"`
+		Base64 jsonSpan `json:"value_base64"`
+	}
+	without := func(s jsonSpan) []byte {
+		at := cap(text) - cap(s)
+		return slices.Concat(text[:at], []byte("null"), text[at+len(s):])
+	}
+	switch err := json.Unmarshal(text, &found); {
+	case err != nil: // the Decoder explains it
+	case len(found.Value) > len(found.Base64):
+		return without(found.Value), func(l *api.BatchLine) { l.Value = json.RawMessage(found.Value) }
+	case bytes.HasPrefix(found.Base64, []byte(`"`)) && !bytes.Contains(found.Base64, []byte(`\`)):
+		encoded := resp.Text(found.Base64[1 : len(found.Base64)-1])
+		return without(found.Base64), func(l *api.BatchLine) { l.ValueBase64 = &encoded }
+	}
+	return text, func(*api.BatchLine) {}
+}
