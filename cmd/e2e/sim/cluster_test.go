@@ -25,6 +25,7 @@ const clusterName = "kring"
 type shape struct {
 	Coordinators, Nodes, Gateways, Zones       int
 	Partitions, Replicas, MinInSync, GroupSize uint32
+	MaxValueBytes                              int64         // of the gateways; 0: the default
 	History                                    time.Duration // of the nodes; 0: the default, which no run reaches
 	OutAfter                                   time.Duration // 0: the default
 	RaftEntries                                uint64        // between two snapshots of a coordinator; 0: the default, which no run reaches

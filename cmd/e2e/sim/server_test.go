@@ -228,6 +228,7 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 	default:
 		config := member.GatewayConfig{Common: common, HTTP: member.HTTP{
 			Listen: s.address(httpPort), Redis: member.Redis{Listen: s.address(redisPort)}, Zone: s.zone,
+			MaxValueBytes: c.shape.MaxValueBytes,
 		}}
 		return func() (*member.Member, error) { return member.NewGateway(config) }
 	}
