@@ -252,7 +252,10 @@ func (q *call) results(resp *kringv1.Response, absences bool) []OpResult {
 		case !s.GetExists():
 			r.Err = kverr.New(kverr.NotFound, "")
 		default:
-			r.Value.Value, r.Size = bytes.Clone(s.GetValue()), uint64(len(s.GetValue()))
+			r.Value.Value, r.Size = s.GetValue(), uint64(len(s.GetValue()))
+			if r.Size < MaxValueBytes/4 { // a small value must not keep its whole frame in memory
+				r.Value.Value = bytes.Clone(r.Value.Value)
+			}
 			r.TTL = time.Duration(s.GetTtlMillis()) * time.Millisecond
 			if a := s.GetAttributes(); a != nil {
 				r.Attributes = attributesOf(a, true)

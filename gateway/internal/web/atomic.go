@@ -3,7 +3,6 @@ package web
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"net/http"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -100,14 +100,16 @@ func (srv *Server) atomicBodyLimit() (limit int64, tooLarge error) {
 // keys. The sender must be allowed to run all of them.
 func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint64, ops []client.Op, listed []int, err error) {
 	caller := srv.core.Caller(exchange.TokenOf(r))
-	reader := newLineReader(bytes.NewReader(body), len(body))
-	for size := 0; ; {
-		text, err := reader.next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
+	if parse.Marked(body) || parse.Encoding(body) != "UTF-8" {
+		if body, err = io.ReadAll(parse.Reader(bytes.NewReader(body))); err != nil {
 			return nil, nil, nil, err
+		}
+	}
+	number, size := uint64(0), 0
+	for text := range bytes.Lines(body) {
+		number++
+		if text = bytes.TrimSpace(text); len(text) == 0 {
+			continue
 		}
 		op, err := parseLine(text, r, &srv.core.Limits)
 		if err == nil && op == nil {
@@ -118,7 +120,7 @@ func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint6
 		}
 		if err != nil {
 			e := kverr.As(err)
-			return nil, nil, nil, kverr.Newf(e.Code, "line %d: %s; nothing was changed", reader.number, e.Message)
+			return nil, nil, nil, kverr.Newf(e.Code, "line %d: %s; nothing was changed", number, e.Message)
 		}
 		if len(ops) == client.MaxAtomicOps {
 			return nil, nil, nil, errManyLines
@@ -130,7 +132,7 @@ func (srv *Server) parseTransaction(r *http.Request, body []byte) (lines []uint6
 		if op.mayBeGone {
 			listed = append(listed, len(ops))
 		}
-		lines = append(lines, reader.number)
+		lines = append(lines, number)
 		ops = append(ops, client.Op{Kind: op.kind, Key: op.key, Value: op.value, Delta: op.delta, Options: op.options})
 	}
 	if len(ops) == 0 {

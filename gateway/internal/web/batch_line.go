@@ -35,7 +35,7 @@ type lineReader struct {
 	from    *bufio.Reader
 	longest int
 	number  uint64               // of the last line, counted from 1
-	grow    func(size int) error // precedes each growth of a line; nil: its memory is counted already
+	grow    func(size int) error // precedes each growth of a line
 }
 
 func newLineReader(r io.Reader, longest int) *lineReader {
@@ -66,7 +66,7 @@ func (l *lineReader) read() (line []byte, size int, err error) {
 	for {
 		part, err := l.from.ReadSlice('\n')
 		size += len(part)
-		if l.grow != nil && len(part) > 0 && size <= l.longest {
+		if len(part) > 0 && size <= l.longest {
 			if err := l.grow(size); err != nil {
 				return nil, size, err
 			}
