@@ -142,6 +142,8 @@ func TestListingSkipsOldVersions(t *testing.T) {
 	for range 500 {
 		d.put(func() {}, "a", "b")
 	}
+	d.open("a", "c", false)()
+	d.put(func() {}, "a", "b")
 	require.Less(t, d.open("a", "c", false)(), uint64(10))
 }
 

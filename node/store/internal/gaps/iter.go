@@ -112,11 +112,15 @@ func (it *Iter) First() bool {
 	return it.finishMove(false)
 }
 
-// Next seeks past the older versions of a key, of which a memtable can have thousands. Pebble's default comparer takes
-// the whole key for its prefix.
+// Next steps over the older versions of a key, of which a memtable can have thousands. Such a move records a gap right
+// behind the key, so later iterators leave the key without a step.
+//
+// Pebble's NextPrefix would skip these versions at once. But in Pebble 2.1.7, it drops the error of a read within the
+// span of a range deletion, and omits the rest of that table.
 func (it *Iter) Next() bool {
 	it.from = append(append(it.from[:0], it.raw.Key()...), 0)
-	return it.finishMove(it.raw.NextPrefix())
+	endsPart := bytes.Equal(it.from, it.parts[it.next-1].To)
+	return it.finishMove(!endsPart && it.raw.Next())
 }
 
 func (it *Iter) Last() bool {
