@@ -27,8 +27,8 @@ type ScanRange struct {
 	Reverse  bool   // begin with the last key
 	Values   bool   // return the values, too
 	Count    bool   // return only the number of keys, whatever Keys and Bytes say
-	// Keys that are equal up to the first Separator after PrefixBytes form a folder. Scan returns only the first key
-	// that it meets in each folder, without its value. Count ignores folders.
+	// Keys that are equal up to the first Separator after PrefixBytes form a folder. Scan returns only one key
+	// of each folder, without its value. Count ignores folders.
 	Separator   []byte
 	PrefixBytes int
 	// FirstHash and LastHash bound the xxhash64 of the keys, both included. A LastHash of 0 means no bound.
@@ -40,7 +40,8 @@ type ScanRange struct {
 	// Pause is called between two pieces of work of about half a millisecond, and before a longer one. So a cheap Scan never calls it.
 	// Pause may block. Scan returns its error. nil: none.
 	Pause func() error
-	// Deadline makes Scan fail at once if other listings would keep it from the disk until then. Zero: none.
+	// Deadline makes Scan fail at once if other listings would keep it from the disk until then. A listing of
+	// folders returns fewer keys in order to end before it. Zero: none.
 	Deadline time.Time
 }
 
@@ -86,7 +87,7 @@ func (d *disk) Scan(partitions []ring.PartitionID, r ScanRange) (Scanned, error)
 		}
 		seeks += len(part.Partitions)
 		if out.More || part.Range == whole.Range {
-			d.blame(whole, &r, &out, seeks-s.folderSeeks) // no index saves the seeks that find a folder
+			d.blame(whole, &r, &out, seeks-s.folderScan.met) // no index saves the seeks that find a folder
 			return out, nil
 		}
 	}
@@ -177,7 +178,7 @@ func (s *scan) collect() (out Scanned, err error) {
 		at  int // in out.Keys
 	}
 	var large []largeValue
-	size := 0
+	size, late := 0, s.halfTime()
 	for err == nil && len(s.heads) > 0 && len(out.Keys) < s.Keys && (size < s.Bytes || len(out.Keys) == 0) {
 		src := s.heads[0].src
 		k := &src.keys[src.at]
@@ -191,7 +192,7 @@ func (s *scan) collect() (out Scanned, err error) {
 		} else {
 			err = s.advance()
 		}
-		if s.folderSeeks >= maxFolderSeeks {
+		if s.folderScan.met > 0 && late() {
 			break
 		}
 	}

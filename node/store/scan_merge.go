@@ -38,7 +38,7 @@ type scan struct {
 	heads        []scanHead // a heap of the partitions that have a key left, ordered by that key
 	filling      []ScannedKey
 	arena        []byte
-	folderSeeks  int // one for each partition of each returned folder
+	folderScan   folderScan
 
 	visited  int            // keys in Pebble
 	wasted   int            // steps over tombstones and overwritten values
@@ -142,35 +142,41 @@ func (s *scan) advance() error {
 // fill reads the next keys of a partition. src.keys is empty if there are none left.
 func (s *scan) fill(src *scanSource) error {
 	s.filling = s.filling[:0]
-	size := 0
-	hasRoom := func() bool { return len(s.filling) < s.chunk && size < s.share }
-	var folder []byte // that has ended the pass
+	size, full, folder := 0, false, folderPass{folderScan: &s.folderScan}
+	add := func(k *ScannedKey) {
+		s.filling, size = append(s.filling, *k), size+len(k.Key)+len(k.Value.Value)+entryOverhead
+		full = len(s.filling)+folder.omitted >= s.chunk || size >= s.share
+	}
 	visit := func(dataKey, record []byte) (bool, error) {
-		key := s.clone(dataKey[dataKeyPrefixBytes:])
-		if folder = s.folders().Of(key); folder != nil {
-			s.filling, size = append(s.filling, ScannedKey{Key: key}), size+len(key)+entryOverhead
-			return false, nil
+		key := dataKey[dataKeyPrefixBytes:]
+		if folder.within(key) {
+			return folder.patience > 0, nil
+		}
+		if name := s.folders().Of(key); name != nil {
+			if folder.enter(s, name) {
+				add(&ScannedKey{Key: s.clone(key)})
+			}
+			return !full && folder.patience > 0, nil
 		}
 		var f found
 		if err := s.decode(dataKey, record, &f); err != nil {
 			return false, err
 		}
-		k := ScannedKey{Key: key, Value: f.Value, Size: f.length}
+		k := ScannedKey{Key: s.clone(key), Value: f.Value, Size: f.length}
 		k.Value.Value = nil
 		if s.Values && k.Size <= scanLargest {
 			if err := s.load(&f, &k); err != nil {
 				return false, err
 			}
 		}
-		size += len(k.Key) + len(k.Value.Value) + entryOverhead
-		s.filling = append(s.filling, k)
-		return hasRoom(), nil
+		add(&k)
+		return !full, nil
 	}
 	err := s.each(src, visit)
-	for err == nil && folder != nil {
-		s.skipFolder(src, folder)
-		folder = nil
-		if hasRoom() {
+	for err == nil && !src.done && len(folder.name) > 0 {
+		s.skipFolder(src, folder.name)
+		folder.name, folder.steps = folder.name[:0], folder.steps+stepsOfSeek
+		if !full {
 			err = s.each(src, visit)
 		}
 	}
