@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"net/http"
 	"strconv"
 	"time"
@@ -167,13 +168,17 @@ func (l *listing) resume(text string) error {
 	return nil
 }
 
-// fillPage collects the keys of a page, and returns the cursor of the next one; empty: there is none.
+// fillPage collects the keys of a page, and returns the cursor of the next one; empty: there is none. A page
+// that runs out of time ends with the keys that it has.
 func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cursor string, err error) {
 	// JSON can be six times as long as the values. Such a page would wait until no other client holds any memory.
 	longest := max(int(srv.core.Answers.Limit())/2, maxPageBytes*3/2)
 	var last []byte
 	size, counted := 0, 0
 	for item, err := range srv.keys.Scan(ctx, l.Range) {
+		if err != nil && last != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return l.cursor(last), nil
+		}
 		if err != nil {
 			return "", err
 		}

@@ -39,6 +39,10 @@ export const folderRow = folder => h('tr', { key: `folder ${idOf(folder)}`, clas
   h('th', { scope: 'row' }, h('a', { class: 'name', href: addressOf(folder) }, nameOf(folder))),
   h('td', { class: 'muted' }, 'folder'))
 
+// furtherFolders ends the folders of an incomplete list. They stand above the keys, so they would look complete.
+export const furtherFolders = () => h('tr', { key: 'further folders' },
+  h('td', { colspan: 2, class: 'muted' }, 'More folders may follow. Show more rows, or type a longer prefix.'))
+
 // path links to each folder that contains the prefix.
 /** @param {Name} prefix @param {string} separator */
 export function path(prefix, separator) {

@@ -3,7 +3,7 @@
 import { h } from './dom.js'
 import { createForm, hasWork, newKey } from './edit.js'
 import { call, state, watch } from './feed.js'
-import { addressOf, folderRow, foldersOf, path, textOf } from './folders.js'
+import { addressOf, folderRow, foldersOf, furtherFolders, path, textOf } from './folders.js'
 import { details, idOf, load, opened, parameter } from './key.js'
 import { button, focusOn, literal } from './parts.js'
 import { bytes, count, nameOf } from './text.js'
@@ -188,7 +188,8 @@ export function keys({ changed, point }) {
     path(list.prefix, list.separator),
     list.error && h('p', { key: 'error', class: 'error', role: 'alert' }, list.error),
     !list.keys ? h('p', { class: 'muted' }, 'Reading…') : !rows() ? !list.error && h('p', { class: 'muted' }, 'There are none.')
-      : h('table', {}, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Key'), h('th', { scope: 'col' }, 'Size'))), h('tbody', {}, list.folders.map(folderRow), list.keys.map(row))),
+      : h('table', {}, h('thead', {}, h('tr', {}, h('th', { scope: 'col' }, 'Key'), h('th', { scope: 'col' }, 'Size'))), h('tbody', {},
+        list.folders.map(folderRow), list.separator && list.next && furtherFolders(), list.keys.map(row))),
     list.keys && list.next && rows() < MOST && h('p', { class: 'foot' }, button(`Show more than ${count(rows(), list.folders.length ? 'row' : 'key')}`, () => more(changed))),
     list.keys && list.next && rows() >= MOST && h('p', { class: 'foot muted' }, 'Type a longer prefix to see the other keys.'))
 }
