@@ -22,7 +22,7 @@ func (l *list) addOldJobs(in *Input) {
 		l.add(name, concern.New(concern.Level, "restart '"+command+"' with this release",
 			"runs a release that is too old for cluster level %d, so it may make a loss permanent", level))
 	}
-	tooOld := func(newest uint32) bool { return newest != 0 && newest < min(level, role.AgeLevel) }
+	tooOld := func(newest uint32) bool { return newest != 0 && newest < level }
 	for _, n := range state.Streams(in.State.Backups) {
 		if name := n.GetTarget().GetName(); tooOld(n.GetNewestLevel()) || name == "" && level >= role.AgeLevel {
 			add(strings.TrimSuffix("the continuous backup into "+name, " into "), "kring backup --continuous")

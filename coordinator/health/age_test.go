@@ -31,6 +31,10 @@ func TestStatusNamesJobsThatAreTooOldForTheLevel(t *testing.T) {
 	require.Empty(t, named(11, 11, 11, 1))
 	require.Equal(t, []string{"the applier"}, named(10, 0, 0, 0))
 	require.Equal(t, []string{"the continuous backup into /t", "the applier"}, named(11, 10, 10, 1))
+	for level := uint32(role.AgeLevel); level <= ring.NewestLevel+1; level++ {
+		require.Equal(t, []string{"the continuous backup into /t"}, named(level, level-1, level, 1))
+		require.Equal(t, []string{"the applier"}, named(level, level+1, level-1, 1))
+	}
 }
 
 func TestUnsureSettingsAreAWarningUntilOneChanges(t *testing.T) {
