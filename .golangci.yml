@@ -108,6 +108,7 @@ linters:
             - github.com/kringdb/kring/node/entry$
             - github.com/kringdb/kring/node/txn$
             - github.com/kringdb/kring/node/internal/replayed$
+            - github.com/kringdb/kring/internal/knob$
             - github.com/kringdb/kring/internal/spare$
             - github.com/kringdb/kring/internal/wording$
           deny:

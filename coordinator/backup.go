@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -107,7 +108,8 @@ func (s server) Backup(_ *kringv1.BackupRequest, stream grpc.ServerStreamingServ
 		return err
 	}
 	for len(b) > 0 {
-		n := min(backupChunk, len(b))
+		n := min(knob.Value("coordinator.backup-chunk", backupChunk), len(b))
+		knob.Path("coordinator.backup-chunk", n < len(b))
 		if err := stream.Send(&kringv1.BackupResponse{Data: b[:n]}); err != nil {
 			return err
 		}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -54,7 +55,8 @@ func (f *mapFeed) publish(t *ring.Table) {
 	} else {
 		f.history = append(f.history, change)
 		f.items += itemsOf(&change)
-		for len(f.history) > 0 && (len(f.history) > maxHistory || f.items > maxHistoryItems) {
+		for len(f.history) > 0 &&
+			(knob.Reached("coordinator.map-history", len(f.history), maxHistory+1) || f.items > maxHistoryItems) {
 			f.items -= itemsOf(&f.history[0])
 			f.history = f.history[1:]
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/repair"
@@ -85,7 +86,7 @@ func (e *engine) expireRound(delays map[ring.PartitionID]time.Duration) (busy bo
 	searches := make([]expirySearch, len(due))
 	var group errgroup.Group
 	for i, p := range due {
-		limit := min(1+int(delays[p].Seconds()), expireMostKeys/expireKeys) * expireKeys
+		limit := min(1+int(delays[p].Seconds()), expireMostKeys/expireKeys) * knob.Value("expiry.keys", expireKeys)
 		group.Go(func() (err error) {
 			searches[i], err = e.expire(p, before, limit)
 			return err
@@ -95,6 +96,7 @@ func (e *engine) expireRound(delays map[ring.PartitionID]time.Duration) (busy bo
 		return false, err
 	}
 	for i, s := range searches {
+		knob.Path("expiry.keys", s.more)
 		found, busy, delays[due[i]] = found+s.found, busy || s.more, s.delay
 	}
 	return busy || found > 0 || len(due) == expirePartitions, nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/folder"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/feed"
@@ -211,7 +212,7 @@ func rangeOf(ctx context.Context, req listingRequest) store.ScanRange {
 		r.To = req.GetTo()
 	}
 	if limit := req.GetLimit(); limit > 0 {
-		r.Keys = int(min(limit, maxScanKeys))
+		r.Keys = min(int(limit), knob.Value("scan.answer-keys", maxScanKeys))
 	}
 	return r
 }
@@ -237,7 +238,7 @@ func (n *Node) scannedPartitions(req *kringv1.ScanRequest) ([]ring.PartitionID, 
 }
 
 func scanResponse(found *store.Scanned, values bool) *kringv1.ScanResponse {
-	resp := &kringv1.ScanResponse{More: found.More, Count: found.Count}
+	resp := &kringv1.ScanResponse{More: knob.Path("scan.answer-keys", found.More), Count: found.Count}
 	items := make([]kringv1.ScanResponse_Item, len(found.Keys))
 	resp.Items = make([]*kringv1.ScanResponse_Item, len(found.Keys))
 	for i := range found.Keys {

@@ -2,6 +2,8 @@ package tree
 
 import (
 	"errors"
+
+	"github.com/kringdb/kring/internal/knob"
 )
 
 // PageBytes is the usual size at which a page splits. A leaf with one item can be larger.
@@ -139,7 +141,10 @@ func (t *Tree) has(r *ref) bool { return r.changed != nil || t.read[r.number] !=
 func (t *Tree) load(refs []*ref, height int) (passed int) {
 	var pages []Page
 	var numbers []uint64
-	for bytes := 0; passed < len(refs) && len(pages) < maxBatchPages; passed++ {
+	for bytes := 0; passed < len(refs); passed++ {
+		if knob.Reached("redis.read-pages", len(pages), maxBatchPages) {
+			break
+		}
 		r, size := refs[passed], t.pageBytes
 		if t.has(r) {
 			continue

@@ -8,6 +8,7 @@ import (
 
 	"github.com/maypok86/otter/v2"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -135,7 +136,7 @@ func (c *valueCache) flushed(p ring.PartitionID, generation uint32, records map[
 		default:
 			continue
 		}
-		if len(record) == 0 || len(record) > maxCachedValue || isSeparated(record) {
+		if len(record) == 0 || knob.Reached("store.cached-value", len(record), maxCachedValue+1) || isSeparated(record) {
 			c.cache.Invalidate(at)
 			continue
 		}

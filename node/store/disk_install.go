@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
@@ -98,6 +99,7 @@ func (n *diskInstall) Add(items []Item) error {
 	if n.ended != nil {
 		return n.ended
 	}
+	knob.Path("move.chunk-bytes", len(n.key) > 0 && len(items) > 0)
 	for i := range items {
 		if err := n.add(&items[i]); err != nil {
 			n.ended = err // an item is missing now
@@ -147,7 +149,7 @@ func (n *diskInstall) addRecord(record []byte) error {
 	if err := op.Finish(); err != nil {
 		return diskio.DataError(err)
 	}
-	if n.items.Len() < installTableBytes {
+	if !knob.Reached("store.install-table", n.items.Len(), installTableBytes) {
 		return nil
 	}
 	return n.toTables()

@@ -1,5 +1,7 @@
 package store
 
+import "github.com/kringdb/kring/internal/knob"
+
 // After a crash, the node applies everything since the last flush again. Without a flush after that, the next crash would
 // repeat the same work and add to it.
 
@@ -14,7 +16,7 @@ func (d *disk) noteReplay() {
 			waiting += int64(p.run.last() - p.applied)
 		}
 	}
-	if waiting >= longReplay {
+	if knob.Reached("store.long-replay", int(waiting), longReplay) {
 		d.replayLeft = waiting - waiting/64 // the last entries may never be committed
 	}
 }

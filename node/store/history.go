@@ -6,6 +6,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store/internal/wal"
 	"github.com/kringdb/kring/ring"
@@ -72,7 +73,10 @@ func (d *disk) pinHistory(id ring.PartitionID, after, limit uint64, maxBytes int
 		return nil, fmt.Errorf("%w: partition %d: entries after %d, held are %d to %d", ErrTrimmed, id, after, held.Trim+1, held.Last)
 	}
 	var locations []wal.Location
-	for seq := after + 1; seq <= min(through, limit, after+historyAtOnce); seq++ {
+	for seq := after + 1; seq <= min(through, limit); seq++ {
+		if knob.Reached("store.history-entries", len(locations), historyAtOnce) {
+			break
+		}
 		at := p.run.find(seq)
 		maxBytes -= at.Bytes()
 		if maxBytes < 0 && len(locations) > 0 {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store/internal/diskio"
@@ -61,7 +62,7 @@ func (r *repairer) fillPage(view *view, s keyspan.Span, page *repair.Page) (err 
 	}
 	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	for valid, size := iter.First(), 0; valid; valid = iter.Next() {
-		if size >= pageBytes {
+		if knob.Reached("store.repair-page", size, pageBytes) {
 			page.Next = appendItemKey(nil, iter.Key())
 			return nil
 		}

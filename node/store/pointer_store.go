@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
@@ -24,7 +25,7 @@ func (d *disk) readPointers(from []byte, visit func(dataKey, record []byte, at p
 	defer func() { err = firstError(err, diskio.DataError(iter.Close())) }()
 	var v Value
 	for valid, read := iter.First(), 0; valid; valid, read = iter.Next(), read+1 {
-		if read == pointersAtOnce {
+		if knob.Reached("store.pointers", read, pointersAtOnce) {
 			return bytes.Clone(iter.Key()), nil
 		}
 		record, err := iter.ValueAndErr()

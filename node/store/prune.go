@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
@@ -126,7 +127,7 @@ func (d *disk) readExpiries(from []byte) (records [][]byte, next []byte, err err
 		if err := checkExpiry(record); err != nil {
 			return nil, nil, err
 		}
-		if size >= pruneBytes {
+		if knob.Reached("store.prune-bytes", size, pruneBytes) {
 			return records, record, nil
 		}
 		records, size = append(records, record), size+len(record)+entryOverhead

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 	"github.com/kringdb/kring/node/store/internal/rangeindex"
 	"github.com/kringdb/kring/ring"
@@ -131,7 +132,7 @@ type effort struct {
 // spend counts work that follows.
 func (e *effort) spend(work int) error {
 	e.work += work
-	if e.work < pieceOfWork {
+	if !knob.Reached("scan.costly", e.work, pieceOfWork) {
 		return nil
 	}
 	e.work = 0
@@ -183,7 +184,7 @@ func (s *scan) collect() (out Scanned, err error) {
 		src := s.heads[0].src
 		k := &src.keys[src.at]
 		size += len(k.Key) + len(k.Value.Value)
-		if s.Values && k.Size > scanLargest {
+		if s.Values && knob.Reached("scan.large-value", k.Size, scanLargest+1) {
 			large, size = append(large, largeValue{src, len(out.Keys)}), size+k.Size
 		}
 		out.Keys = append(out.Keys, *k)

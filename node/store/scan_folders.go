@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/folder"
+	"github.com/kringdb/kring/internal/knob"
 )
 
 // A folder's keys are spread over all partitions, so most partitions have only a few of them. A seek for each would
@@ -42,7 +43,7 @@ func (p *folderPass) within(key []byte) bool {
 		return false
 	}
 	p.patience--
-	if p.patience == 0 {
+	if knob.Path("scan.folder-steps", p.patience == 0) {
 		p.failures++
 		p.untried = p.failures
 	}
@@ -52,7 +53,7 @@ func (p *folderPass) within(key []byte) bool {
 // enter begins a folder, and reports whether the merge needs its key. A fill must end with a key, so it repeats a
 // supplied folder once it has read far enough.
 func (p *folderPass) enter(s *scan, name []byte) (needed bool) {
-	p.name, p.patience, p.met = append(p.name[:0], name...), stepsOfSeek, p.met+1
+	p.name, p.patience, p.met = append(p.name[:0], name...), knob.Value("scan.folder-steps", stepsOfSeek), p.met+1
 	if p.untried > 0 || s.disk.reads.Cold() { // steps could read blocks that a seek skips
 		p.patience, p.untried = 0, max(p.untried-1, 0)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
@@ -145,7 +146,7 @@ func (s *scan) fill(src *scanSource) error {
 	size, full, folder := 0, false, folderPass{folderScan: &s.folderScan}
 	add := func(k *ScannedKey) {
 		s.filling, size = append(s.filling, *k), size+len(k.Key)+len(k.Value.Value)+entryOverhead
-		full = len(s.filling)+folder.omitted >= s.chunk || size >= s.share
+		full = len(s.filling)+folder.omitted >= s.chunk || knob.Reached("scan.partition-bytes", size, s.share)
 	}
 	visit := func(dataKey, record []byte) (bool, error) {
 		key := dataKey[dataKeyPrefixBytes:]
@@ -164,7 +165,7 @@ func (s *scan) fill(src *scanSource) error {
 		}
 		k := ScannedKey{Key: s.clone(key), Value: f.Value, Size: f.length}
 		k.Value.Value = nil
-		if s.Values && k.Size <= scanLargest {
+		if s.Values && !knob.Reached("scan.large-value", k.Size, scanLargest+1) {
 			if err := s.load(&f, &k); err != nil {
 				return false, err
 			}

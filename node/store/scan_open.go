@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/gaps"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
@@ -131,7 +132,7 @@ func (s *staged) crowded(partitions []ring.PartitionID) (crowded []ring.Partitio
 		for p := &s.partitions[id]; p != nil; p = p.older {
 			keys += len(p.values)
 		}
-		if keys > crowdedKeys {
+		if knob.Reached("scan.staged-keys", keys, crowdedKeys+1) {
 			crowded = append(crowded, id)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/ring"
 )
@@ -71,7 +72,7 @@ func (w *tableWriter) add(key, value []byte) error {
 	if err := w.writer.Set(key, w.value); err != nil {
 		return diskio.DataError(err)
 	}
-	if w.writer.Raw().EstimatedSize() < tableBytes {
+	if !knob.Reached("store.table-bytes", int(w.writer.Raw().EstimatedSize()), tableBytes) {
 		return nil
 	}
 	return w.end()

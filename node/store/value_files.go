@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
@@ -217,7 +218,7 @@ func (f *valueFiles) release(file *valueFile) error {
 	file.readers--
 	if file.moved && file.readers == 0 {
 		idle, file.moved = f.takeHandle(file), false
-	} else if len(f.open) > maxOpenValueFiles {
+	} else if knob.Reached("store.open-files", len(f.open), maxOpenValueFiles+1) {
 		for other := range f.open {
 			if other.readers == 0 {
 				idle = f.takeHandle(other)

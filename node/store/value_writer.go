@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/wal"
 )
@@ -49,7 +50,7 @@ func (w *valueWriter) add(value []byte) (pointer, error) {
 	switch {
 	case w.sizes[last] >= w.fileBytes:
 		return at, w.end()
-	case len(w.buffer) >= valueBufferBytes:
+	case knob.Reached("store.value-buffer", len(w.buffer), valueBufferBytes):
 		return at, w.write()
 	}
 	return at, nil

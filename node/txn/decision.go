@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
 )
 
@@ -72,6 +73,7 @@ func (t *Table) decide(r *run) {
 	for i := range r.participants {
 		e.Run.Votes[i] = entry.Vote{Partition: r.participants[i].partition, Seq: r.participants[i].seq}
 	}
+	knob.Path("txn.decide", true)
 	t.appendForgetting(e)
 	t.EndGuards(own.Checks)
 	r.Stored.Release()
@@ -123,6 +125,7 @@ func (t *Table) restoreDecision(e *entry.Entry) {
 
 // commit tells the participants of a decision. It must be applied, so that no failover loses it (rule 6).
 func (t *Table) commit(r *run) {
+	knob.Path("txn.commit", true)
 	t.enter(r, committing)
 	r.missing = len(r.participants)
 	r.window.open, r.window.next = 0, 0
@@ -153,6 +156,7 @@ func (t *Table) confirm(r *run, p *participant) {
 	if r.missing > 0 {
 		return
 	}
+	knob.Path("txn.answer", true)
 	t.answer(r, Result{Outcome: OK, Seq: r.seq})
 	t.untrack(r)
 	r.Request, r.participants = Request{}, nil

@@ -3,6 +3,7 @@ package txn
 import (
 	"hash/crc32"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
 )
 
@@ -66,13 +67,13 @@ func (d *Deletes) Note(e *entry.Entry) {
 }
 
 func (d *Deletes) add(next deletion) {
-	if len(d.newest) < exactDeletes {
+	if !knob.Reached("txn.exact-deletes", len(d.newest), exactDeletes) {
 		d.newest = append(d.newest, next)
 		return
 	}
 	old := d.newest[d.oldest]
 	d.older[uint8(old.hash)] = max(d.older[uint8(old.hash)], old.seq)
-	d.newest[d.oldest], d.oldest = next, (d.oldest+1)%exactDeletes
+	d.newest[d.oldest], d.oldest = next, (d.oldest+1)%len(d.newest)
 }
 
 // Of returns an entry after which key was not deleted.

@@ -1,6 +1,10 @@
 package txn
 
-import "time"
+import (
+	"time"
+
+	"github.com/kringdb/kring/internal/knob"
+)
 
 // All partitions of a node share its log, its links and the loop that applies entries. If a transaction sent a thousand Prepares
 // at once, every other write would wait behind all of them. So a home sends Prepares and Commits through a window: further
@@ -41,7 +45,7 @@ func (t *Table) include(r *run, i int) {
 
 // fillWindow includes further participants while the window has room.
 func (t *Table) fillWindow(r *run) {
-	for w := &r.window; w.next < len(r.participants) && w.open < w.size; w.next++ {
+	for w := &r.window; w.next < len(r.participants) && !knob.Reached("txn.window", w.open, w.size); w.next++ {
 		if !r.participants[w.next].asked {
 			t.include(r, w.next)
 		}

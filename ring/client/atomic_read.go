@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -135,7 +136,7 @@ func (r *acrossRead) round(parts []*kringv1.Request_Part, reservation Reservatio
 // is left of the limit. So the client receives at most about twice the limit for a read that is too large.
 func (r *acrossRead) read(ctx context.Context, together int, reservation Reservation) (failed int, err error) {
 	r.size.Store(0)
-	if reservation != 0 && len(r.shares) <= reservedInOrder {
+	if reservation != 0 && !knob.Reached("client.ordered-reservations", len(r.shares), reservedInOrder+1) {
 		together = 0
 	}
 	if together > 0 {

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/role"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -194,20 +195,22 @@ func (b Backups) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesRequ
 }
 
 func (b Backups) applyParts(ctx context.Context, fence uint64, parts []*kringv1.Request_Part) error {
+	most := knob.Value("standby.transaction-bytes", applyBytes)
 	for len(parts) > 0 {
 		n, bytes := 1, parts[0].SizeVT()
-		for ; n < min(len(parts), MaxAtomicOps) && bytes+parts[n].SizeVT() <= applyBytes; n++ {
+		for ; n < min(len(parts), MaxAtomicOps) && bytes+parts[n].SizeVT() <= most; n++ {
 			bytes += parts[n].SizeVT()
 		}
 		first := parts[0]
 		q := call{op: kringv1.Op_OP_TRANSACT, key: first.Key, parts: parts[:n], mutation: true, fence: fence}
-		if bytes > applyBytes && checkAttributes(first.Attributes) == nil { // the largest values do not fit into a transaction
+		if bytes > most && checkAttributes(first.Attributes) == nil { // the largest values do not fit into a transaction
 			q = call{op: first.Op, key: first.Key, value: first.Value, attributes: first.Attributes, mutation: true, noDefaultTTL: true, fence: fence}
 		}
 		if _, err := b.client.do(ctx, &q); err != nil {
 			return err
 		}
 		parts = parts[n:]
+		knob.Path("standby.transaction-bytes", len(parts) > 0)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -60,7 +61,7 @@ type prefixDeletion struct {
 // list returns the deletions of the next round. more is false at the end of the prefix.
 func (d *prefixDeletion) list(ctx context.Context) (ops []Op, more bool, err error) {
 	began := d.scan.began
-	for range prefixRound {
+	for n := 0; !knob.Reached("client.delete-round", n, prefixRound); n++ {
 		item, err := d.scan.next(ctx)
 		if item == nil {
 			return ops, false, err

@@ -1,5 +1,7 @@
 package client
 
+import "github.com/kringdb/kring/internal/knob"
+
 // Bounds of the changes that wait for their callers. A watch beyond its bound leaves the hub, and reads the history later.
 const (
 	queueBytes      = 1 << 20  // of one watch
@@ -46,7 +48,8 @@ func (qs *queues) push(w *watch, c *queued) {
 	if c.holders == 1 {
 		qs.bytes += c.bytes
 	}
-	if !w.full && (w.bytes > queueBytes || qs.bytes > allQueuesBytes && w.bytes+c.bytes > min(tightQueueBytes, allQueuesBytes/max(qs.sharers, 1))) {
+	tight := qs.bytes > allQueuesBytes && w.bytes+c.bytes > min(tightQueueBytes, allQueuesBytes/max(qs.sharers, 1))
+	if !w.full && (tight || knob.Reached("watch.queue-bytes", w.bytes, queueBytes+1)) {
 		w.full, qs.full = true, append(qs.full, w)
 	}
 	qs.bytes += pointerBytes

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -112,7 +113,7 @@ func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*
 		return nil, err
 	}
 	page, size, marked := statePage{}, 0, 0
-	for size < stateBytes && len(s.hungry()) == 0 {
+	for !knob.Reached("watch.state-bytes", size, stateBytes) && len(s.hungry()) == 0 {
 		item, err := s.next(ctx)
 		if err != nil {
 			return nil, err
@@ -121,7 +122,7 @@ func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*
 		if page.final {
 			break
 		}
-		if size-marked >= max(statePositionBytes, positionShare*len(w.at)) {
+		if knob.Reached("watch.state-position", size-marked, max(statePositionBytes, positionShare*len(w.at))) {
 			batch, marked = append(batch, &Change{Kind: ChangePosition, Position: w.at.within(&page)}), size
 		}
 		change := changeOf(&kringv1.FeedChange{Item: item}, w.filter.Values)
@@ -130,7 +131,7 @@ func (w *watchRun) readState(ctx context.Context, s *scan, keys *int) (batch []*
 			batch = append(batch, &change)
 		}
 	}
-	if size < stateBytes {
+	if size < knob.Value("watch.state-bytes", stateBytes) {
 		*keys = min(2**keys, scanKeys)
 	} else {
 		*keys = max(*keys*3/4, 1)

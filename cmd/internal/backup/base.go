@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -128,5 +129,5 @@ func (r *taker) proveContinuation(ctx context.Context, m *archive.Manifest, at *
 
 // fullBackupDue reports whether the increments up to m are too many or too large for another one. m may be nil.
 func fullBackupDue(m *archive.Manifest) bool {
-	return m != nil && (m.Increments >= maxIncrements || m.Bytes() > 2*m.FullBytes)
+	return m != nil && (knob.Reached("backup.increments", m.Increments, maxIncrements) || m.Bytes() > 2*m.FullBytes)
 }

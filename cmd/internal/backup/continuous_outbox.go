@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/knob"
 )
 
 const (
@@ -158,7 +159,8 @@ func (o *outbox) newBatch(waiting []*unsaved) (*batch, error) {
 		segments = segments[:i]
 	}
 	switch {
-	case len(segments) >= batchFrom, len(segments) > 0 && o.end.Count >= archive.FolderSegments:
+	case len(segments) >= batchFrom,
+		len(segments) > 0 && knob.Reached("backup.folder-segments", o.end.Count, archive.FolderSegments):
 		// The ID sorts before that of a continuous backup that takes over after the check of the claim; see catalog.chains.
 		b.items, begins = len(segments), archive.NewFolderID()
 	case len(segments) > 0:

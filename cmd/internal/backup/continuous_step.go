@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -127,7 +128,7 @@ func (s *continuous) readNext(ctx context.Context) (bool, error) {
 		return false, err
 	case len(ranges) == 0:
 		return true, s.complete(ctx, c)
-	case t.bytes >= cmp.Or(s.segmentBytes, fileBytes):
+	case knob.Reached("backup.segment-bytes", t.bytes, cmp.Or(s.segmentBytes, fileBytes)):
 		return true, t.emit(&s.out, s.PublicKeys, c.GetUnixMillis(), true)
 	}
 	resp, err := s.cluster.ReadLogs(ctx, &kringv1.ReadLogsRequest{ClusterId: s.id, Ranges: ranges})

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/ownkeys"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -231,7 +232,7 @@ type batcher struct {
 
 func (b *batcher) add(r *record) error {
 	b.records, b.bytes = append(b.records, r), b.bytes+r.SizeVT()
-	if len(b.records) < batchKeys && b.bytes < batchBytes {
+	if !knob.Reached("standby.batch-keys", len(b.records), batchKeys) && b.bytes < batchBytes {
 		return nil
 	}
 	return b.flush()

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kringdb/kring/gateway/internal/redis/command"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -80,7 +81,9 @@ func (s *Server) settleBulk(t *task, began time.Time) error {
 }
 
 // outgrown reports whether an attempt that has so many keys or pages must start again as a bulk task.
-func (at *attempt) outgrown(count int) bool { return count > bulkFrom && at.mayBeBulk }
+func (at *attempt) outgrown(count int) bool {
+	return at.mayBeBulk && knob.Reached("redis.bulk-keys", count, bulkFrom+1)
+}
 
 // readGuesses ends a try of a bulk task that has guessed.
 func (at *attempt) readGuesses() error {

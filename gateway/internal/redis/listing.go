@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/glob"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/access"
 	"github.com/kringdb/kring/ring/client"
@@ -179,12 +180,12 @@ func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *ac
 	if err != nil {
 		return 0, err
 	}
-	left := int(min(max(o.Count, minScanKeys), maxScanKeys))
+	left := int(min(max(o.Count, int64(knob.Value("redis.scan-keys", minScanKeys))), maxScanKeys))
 	for item, err := range s.list(ctx, ranges, start, left+1) {
 		switch {
 		case err != nil:
 			return 0, err
-		case left == 0:
+		case knob.Path("redis.scan-keys", left == 0):
 			return s.cursors.store(ctx, item.Key, rights)
 		}
 		left--

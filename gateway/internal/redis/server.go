@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/sweep"
 	"github.com/kringdb/kring/gateway/internal/redis/waiters"
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -81,7 +82,8 @@ type Server struct {
 // New returns a door. It starts nothing.
 func New(c *core.Core, config Config) *Server {
 	config.commandTimeout, config.clientTimeout = cmp.Or(config.commandTimeout, commandTimeout), cmp.Or(config.clientTimeout, clientTimeout)
-	config.sweepEvery, config.pageBytes = cmp.Or(config.sweepEvery, sweep.Every), cmp.Or(config.pageBytes, tree.PageBytes)
+	config.sweepEvery = cmp.Or(config.sweepEvery, sweep.Every)
+	config.pageBytes = cmp.Or(config.pageBytes, knob.Value("redis.page-bytes", tree.PageBytes))
 	s := &Server{
 		Core: c, config: config, turns: turns{queues: map[string][]*round{}, timeout: config.commandTimeout}, stopped: make(chan struct{}),
 		pages: pageCache{maxBytes: min(int(c.Answers.Limit())/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},

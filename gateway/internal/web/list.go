@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/httpconn"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/folder"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
@@ -182,7 +183,8 @@ func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cu
 		if err != nil {
 			return "", err
 		}
-		if page.keys+page.folders == l.page || size >= maxPageBytes || page.size() >= longest {
+		if page.keys+page.folders == l.page || page.size() >= longest ||
+			knob.Reached("rest.page-bytes", size, maxPageBytes) {
 			return l.cursor(last), nil
 		}
 		if err := page.add(&item, l.Values); err != nil {

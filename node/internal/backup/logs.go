@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -27,9 +28,9 @@ func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 	if s.pages.Add(1) > maxPages {
 		return nil, kverr.ToGRPC(errTooManyPages)
 	}
-	resp, left := new(kringv1.LogPages), logsBytes
+	resp, left := new(kringv1.LogPages), knob.Value("backup.log-bytes", logsBytes)
 	for _, r := range req.GetRanges() {
-		if left <= 0 {
+		if knob.Path("backup.log-bytes", left <= 0) {
 			break
 		}
 		switch p, err := readRange(history, r, &left); {

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/wire"
@@ -134,7 +135,7 @@ func (p *page) readKeys(walker store.Walker, req *kringv1.ReadPageRequest) error
 	}
 	var failure error
 	err := walker.Walk(ring.PartitionID(req.GetPartition()), req.GetFrom(), func(key []byte, v *store.Value) bool {
-		p.More = p.read >= pageBytes
+		p.More = knob.Reached("backup.page-bytes", p.read, pageBytes)
 		if p.More {
 			return false
 		}
@@ -151,7 +152,8 @@ func (p *page) readKeys(walker store.Walker, req *kringv1.ReadPageRequest) error
 
 // readLog adds the last change of each key in some entries.
 func (p *page) readLog(historian store.Historian, req *kringv1.ReadPageRequest) error {
-	encoded, err := historian.History(ring.PartitionID(req.GetPartition()), req.GetSince(), req.GetUntil(), pageBytes)
+	maxBytes := knob.Value("backup.page-bytes", pageBytes)
+	encoded, err := historian.History(ring.PartitionID(req.GetPartition()), req.GetSince(), req.GetUntil(), maxBytes)
 	// Shortly after a start, the store has not found old entries yet. The backup then scans instead of waiting.
 	p.Trimmed = errors.Is(err, store.ErrTrimmed) || err == nil && len(encoded) == 0
 	if p.Trimmed {

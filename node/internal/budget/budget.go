@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/internal/pacer"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -132,9 +133,9 @@ func (b *Budget) HasClients() bool {
 // NextChunkBytes returns the size of the next chunk of a snapshot. With larger chunks, a re-replication gets more of a busy node.
 func (b *Budget) NextChunkBytes(id ring.PartitionID) int {
 	if b.HasClients() && !b.Rereplicates(id) {
-		return busyChunkBytes
+		return knob.Value("move.chunk-bytes", busyChunkBytes)
 	}
-	return ChunkBytes
+	return knob.Value("move.chunk-bytes", ChunkBytes)
 }
 
 // Rereplicates reports whether the coordinators count the moves of a partition as re-replications.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/keyfilter"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/host"
 	"github.com/kringdb/kring/node/internal/pacer"
@@ -280,7 +281,7 @@ func (f *feed) sendNew() error {
 			return err
 		}
 		resp := &kringv1.FeedResponse{}
-		for room := feedBytes; room > 0 && len(marked) > 0; marked = marked[1:] {
+		for room := knob.Value("watch.new-bytes", feedBytes); room > 0 && len(marked) > 0; marked = marked[1:] {
 			c := marked[0]
 			run, err := f.read(c.partition, c.read, math.MaxUint64, &room)
 			if err != nil {
@@ -289,7 +290,7 @@ func (f *feed) sendNew() error {
 			applied := f.history.LastApplied(c.partition)
 			if run.Missing {
 				c.sent, run.Through = applied, applied
-			} else if run.Through > c.read && run.Through < applied {
+			} else if knob.Path("watch.new-bytes", run.Through > c.read && run.Through < applied) {
 				f.markAgain(c)
 			}
 			c.read = run.Through
@@ -347,7 +348,8 @@ func (f *feed) sendOld(positions []*kringv1.FeedPosition) error {
 	var cursors []*cursor
 	began := time.Now()
 	f.entries, f.skipped = 0, 0
-	for room := feedBytes; room > 0 && len(positions) > 0; positions = positions[1:] {
+	room := knob.Value("watch.old-bytes", feedBytes)
+	for ; len(positions) > 0 && !knob.Path("watch.old-bytes", room <= 0); positions = positions[1:] {
 		id, limit := ring.PartitionID(positions[0].GetPartition()), uint64(math.MaxUint64)
 		if c := f.followed[id]; c != nil {
 			limit, cursors = c.read, append(cursors, c)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -132,10 +133,13 @@ func (c *Checker) noteRange(r *kringv1.CheckRecord, result *rangeResult) {
 func (c *Checker) checkRange(ctx context.Context, peers *peerConnections, id ring.PartitionID, from []byte) (result rangeResult, err error) {
 	retry := backoff.Backoff{Base: 250 * time.Millisecond, Max: time.Second}
 	for attempt, began := 1, time.Now(); ; attempt++ {
-		sums, err := c.disk.Sums(id, store.SumRange{From: from, Keys: rangeKeys, Bytes: rangeBytes, Values: true})
+		sums, err := c.disk.Sums(id, store.SumRange{
+			From: from, Keys: knob.Value("check.range-keys", rangeKeys), Bytes: rangeBytes, Values: true,
+		})
 		if err != nil {
 			return result, err
 		}
+		knob.Path("check.range-keys", len(sums.To) > 0)
 		result = rangeResult{next: sums.To, bytes: result.bytes + sums.Bytes}
 		failure := c.compareWithOthers(ctx, peers, id, sums, &result)
 		if t := c.node.Table(); !t.HasCopy(t.Partition(id), c.node.Self()) { // it has moved away, and gets no more entries

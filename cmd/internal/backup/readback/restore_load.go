@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -160,7 +161,7 @@ func (l *loader) partitions(ctx context.Context, from, to int) error {
 				return err
 			}
 			batch, size = append(batch, rec), size+rec.SizeVT()
-			if len(batch) < l.BatchKeys && size < batchBytes {
+			if len(batch) < l.BatchKeys && !knob.Reached("restore.batch-bytes", size, batchBytes) {
 				return nil
 			}
 			full := batch

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
+	"github.com/kringdb/kring/internal/knob"
 )
 
 const (
@@ -75,7 +76,7 @@ func (s *spool) add(partition uint32, rec *record) error {
 	if !replaces {
 		s.bytes += len(rec.Key) + spoolItem
 	}
-	if s.bytes < s.limit {
+	if !knob.Reached("restore.spool-bytes", s.bytes, s.limit) {
 		return nil
 	}
 	return s.flush()
@@ -143,7 +144,7 @@ func (s *spool) addFile(level int, fill func(partition int, add func(key, encode
 			}
 			data = protowire.AppendBytes(protowire.AppendTag(data, 1, protowire.BytesType), encoded)
 			p.Last, p.Records = key, p.Records+1
-			if len(data) >= spoolPageBytes {
+			if knob.Reached("restore.spool-page", len(data), spoolPageBytes) {
 				p, err = archive.Page{}, f.addPage(partition, p, data, s.keys)
 			}
 			return err

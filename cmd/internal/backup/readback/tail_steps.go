@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -143,6 +144,7 @@ func (s *stepper) add(n, cut archive.SegmentName, l *loaded) error {
 	}
 	for _, p := range l.pages {
 		for _, rec := range p.Records {
+			knob.Path("standby.rewritten-key", s.changes[string(rec.Key)] != nil)
 			// A record keeps its whole segment in memory, so replaced ones count too.
 			s.changes[string(rec.Key)], s.bytes = rec, s.bytes+len(rec.Key)+len(rec.Value)+recordBytes
 		}
@@ -159,7 +161,7 @@ func (s *stepper) add(n, cut archive.SegmentName, l *loaded) error {
 	s.next.Whole, s.next.Moment, s.next.ReadOnly = !n.Partial && s.through == nil, archive.StateOf(archive.TimeOf(n.Moment), l.Source), l.ReadOnly
 	s.next.TokensStale = s.tokensStale(l)
 	s.checked, s.filled = archive.Stretch{Folder: n.Folder, Count: n.Number}, true
-	if passes || s.bytes >= cmp.Or(s.StepBytes, defaultStepBytes) {
+	if passes || knob.Reached("standby.step-bytes", s.bytes, cmp.Or(s.StepBytes, defaultStepBytes)) {
 		return s.flush()
 	}
 	return nil

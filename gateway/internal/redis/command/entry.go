@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/tree"
 )
 
@@ -150,7 +151,7 @@ func (e *Entry) outgrown(env *Env) bool {
 		most = env.MaxValue
 	}
 	size := e.Size()
-	return size > most && size >= e.storedSize
+	return knob.Path("redis.page-bytes", size > most && size >= e.storedSize)
 }
 
 // flatPages is the size of the largest flat collection, in pages.

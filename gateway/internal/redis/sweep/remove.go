@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/proto/kverr"
@@ -53,13 +54,14 @@ func (s *Sweeper) remove(ctx context.Context, item *client.Item) error {
 func (s *Sweeper) removeTree(ctx context.Context, name tree.Name, anchor *client.Item) error {
 	prefix := []byte(name.PagePrefix())
 	ops := []client.Op{{Kind: client.OpDelete, Key: anchor.Key, Options: []client.Option{client.IfVersion(anchor.Version)}}}
-	for page, err := range s.cluster.Scan(ctx, client.Range{Prefix: prefix, Limit: smallTree + 1}) {
+	small := knob.Value("redis.large-tree", smallTree)
+	for page, err := range s.cluster.Scan(ctx, client.Range{Prefix: prefix, Limit: small + 1}) {
 		if err != nil {
 			return err
 		}
 		ops = append(ops, client.Op{Kind: client.OpDelete, Key: page.Key})
 	}
-	if pages := len(ops) - 1; pages <= smallTree {
+	if pages := len(ops) - 1; !knob.Path("redis.large-tree", pages > small) {
 		_, err := s.cluster.Atomic(ctx, ops)
 		if err == nil {
 			s.swept(float64(pages))
@@ -100,6 +102,7 @@ func (s *Sweeper) removeSubtree(ctx context.Context, name tree.Name, number uint
 		return err
 	}
 	below, leaves, _ := tree.Children(resp.Text(page.Value)) // an invalid page has none
+	knob.Path("redis.swept-subtree", len(below) > 0)
 	var ops []client.Op
 	for _, child := range below {
 		if leaves {

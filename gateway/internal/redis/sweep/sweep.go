@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
@@ -172,7 +173,7 @@ func (s *Sweeper) Sweep(ctx context.Context, name tree.Name) (Found, error) {
 		if _, _, ok := tree.ParseKey(string(item.Key)); ok {
 			items = append(items, item)
 		}
-		if len(items) == shuffled {
+		if knob.Reached("redis.sweep-anchors", len(items), shuffled) {
 			w.examine(ctx, items)
 			items = nil
 		}

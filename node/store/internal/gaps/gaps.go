@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 )
 
@@ -95,7 +96,9 @@ func (s *Set) forgetWrites() { s.written, s.putBytes, s.forgotten = nil, 0, s.cl
 
 // replace sets the gaps of a partition. At a limit, it forgets the partition's oldest gaps, or those of any partitions.
 func (s *Set) replace(prefix Prefix, gaps []gap) {
-	gaps = keepLowest(gaps, mostGaps, func(g gap) int { return int(s.clock - g.found) })
+	if most := knob.Value("gaps.count", mostGaps); knob.Path("gaps.count", len(gaps) > most) {
+		gaps = keepLowest(gaps, most, func(g gap) int { return int(s.clock - g.found) })
+	}
 	s.gapBytes += bytesOf(gaps) - bytesOf(s.gaps[prefix])
 	delete(s.gaps, prefix)
 	if len(gaps) == 0 {
@@ -158,6 +161,7 @@ func (w *write) cut(gaps []gap) (left []gap) {
 			below.To = g.From[:len(g.From)-1]
 			pieces = append(pieces, below)
 		}
+		knob.Path("gaps.divided", len(pieces) > 0)
 		pieces = slices.DeleteFunc(append(pieces, g), gap.Empty)
 		left = append(left, keepLowest(pieces, mostPieces, narrowness)...)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/store/internal/keyspan"
 )
 
@@ -148,8 +149,9 @@ func (it *Iter) finishMove(valid bool) bool {
 	}
 	before := it.steps
 	it.steps = it.raw.Stats().InternalStats.PointCount
-	if it.steps-before+seeks*seekSteps > leastSteps && it.raw.Error() == nil {
+	if knob.Reached("gaps.steps", int(it.steps-before+seeks*seekSteps), leastSteps+1) && it.raw.Error() == nil {
 		if empty := it.passed(valid); !empty.Empty() {
+			knob.Path("gaps.backwards", it.reverse && valid)
 			it.set.add(keyspan.Span{From: bytes.Clone(empty.From), To: bytes.Clone(empty.To)}, it)
 		}
 	}

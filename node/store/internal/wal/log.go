@@ -21,6 +21,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
@@ -158,7 +159,7 @@ func (b Batch) Add(r *entry.Record, generation uint32) Location {
 	l := b.log
 	need := maxRecordHeaderBytes + len(r.Payload)
 	var f *frame
-	if n := len(l.waiting); n > 0 && len(l.waiting[n-1].buf)+need <= frameTargetBytes {
+	if n := len(l.waiting); n > 0 && !knob.Reached("wal.frame", len(l.waiting[n-1].buf)+need, frameTargetBytes+1) {
 		f = l.waiting[n-1]
 	} else {
 		f = l.newFrame()

@@ -1,0 +1,5 @@
+//go:build sim
+
+package knob
+
+const enabled = true
