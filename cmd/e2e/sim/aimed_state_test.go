@@ -22,7 +22,7 @@ import (
 func stateFaults(kept *ledger) acts {
 	return acts{"fault", map[string]act{
 		"retry-across-move": retryAcrossMove, "lock-across-move": lockAcrossMove,
-		"power-cut-after-trim": kept.cutPowerAfterTrim,
+		"power-cut-after-trim": kept.cutPowerAfterTrim, "failover-in-transaction": failOverInTransactions,
 	}}
 }
 

@@ -68,6 +68,13 @@ func (p *protection) startBackup(keep string) {
 	p.keep, p.backup = keep, p.source.startJob(words("backup %s --continuous --every 1m %s", p.target, keep)...)
 }
 
+// interruptApplier lets the standby fall behind, so that its next step has several changes of a key.
+func (p *protection) interruptApplier() {
+	p.applier.end()
+	p.source.sleep(p.source.between(2*time.Second, 8*time.Second))
+	p.applier = p.standby.startJob("restore", p.target, "--follow")
+}
+
 // awaitStandby adds keys to the ledger, and waits until the standby has all. So the backup has them too.
 func (p *protection) awaitStandby() {
 	p.ledger.add(p.source, 10)
@@ -148,6 +155,7 @@ func pairs() (all [][]string) {
 
 // undergoPair is a short scenario without storms. Consecutive seeds take the pairs in turn.
 func (w *world) undergoPair() {
+	w.shrinkThresholds()
 	c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 8, Replicas: 2, MinInSync: 2})
 	p := c.protect(c.newLedger())
 	c.observe()

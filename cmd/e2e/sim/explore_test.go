@@ -66,6 +66,7 @@ const rounds = 2
 
 // explore is the scenario of a seed: storms under load, changes in calm weather, and then recoveries that lose data.
 func (w *world) explore() {
+	w.shrinkThresholds()
 	if w.chance(10) {
 		w.secure()
 	}
@@ -110,6 +111,7 @@ func (w *world) explore() {
 	if w.chance(30) { // a clash stays for a minute
 		c.awaitNoWarning()
 	}
+	racing.awaitNoPages()
 	c.awaitCleanUp()
 	c.compareCopies()
 	kept.audit(c)
@@ -142,6 +144,7 @@ func (c *cluster) storm(p *protection) {
 	repeat(c, settingOperations(), settingOperations().some(c.world, 50), 2*time.Second)
 	if p != nil {
 		repeat(p.standby, faultActs(), faults, 6*time.Second)
+		running = append(running, c.beside(p.interruptApplier))
 	}
 	for _, wait := range running {
 		wait()

@@ -7,6 +7,8 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"path/filepath"
+	"runtime"
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
@@ -63,7 +65,10 @@ func (c *cluster) awaitPlacement() {
 
 // awaitCleanUp waits until the nodes have released all that transactions and moves have left. No client may write.
 func (c *cluster) awaitCleanUp() {
-	gauges := []string{"kring_node_locked_keys", "kring_node_transaction_decisions"}
+	gauges := []string{
+		"kring_node_locked_keys", "kring_node_transaction_decisions", "kring_node_in_flight_requests",
+		"kring_node_in_flight_bytes", "kring_node_snapshots_sending", "kring_node_snapshots_receiving",
+	}
 	if c.chance(20) { // it takes half a minute
 		gauges = append(gauges, "kring_node_partitions_stray")
 	}
@@ -72,6 +77,53 @@ func (c *cluster) awaitCleanUp() {
 			_, err := ask(c.world, func(ctx context.Context) (any, error) { return nil, allZero(ctx, s.address(metricsPort), gauges) })
 			return err
 		})
+	}
+	c.awaitFreeBudgets()
+}
+
+// budget is a limit of memory, shares or slots.
+type budget struct {
+	held    func() int
+	creator []uintptr
+}
+
+func (k *knobs) Track(held func() int) {
+	stack := make([]uintptr, 6)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.budgets[k.caller()] = append(k.budgets[k.caller()], budget{held, stack[:runtime.Callers(3, stack)]})
+}
+
+func (b budget) String() (text string) {
+	frames := runtime.CallersFrames(b.creator)
+	for f, more := frames.Next(); more; f, more = frames.Next() {
+		text += fmt.Sprintf(" %s:%d", filepath.Base(f.File), f.Line)
+	}
+	return "the budget from" + text
+}
+
+// awaitFreeBudgets waits until each budget of the members and the Go clients has been free once. Observers and backups
+// keep using some.
+func (c *cluster) awaitFreeBudgets() {
+	owners := map[string]*process{"a Go client": c.desk}
+	for _, s := range c.servers {
+		if s.run != nil {
+			owners[s.String()] = s.run.process
+		}
+	}
+	for name, p := range owners {
+		c.knobs.mu.Lock()
+		budgets := c.knobs.budgets[p]
+		c.knobs.mu.Unlock()
+		for _, b := range budgets {
+			c.await(name+" frees its budgets", func() error {
+				if held := b.held(); held != 0 {
+					return fmt.Errorf("%v holds %d", b, held)
+				}
+				return nil
+			})
+			c.answered("a free budget", nil)
+		}
 	}
 }
 

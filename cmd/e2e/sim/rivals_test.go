@@ -29,6 +29,8 @@ type rivals struct {
 	elements  []string        // of the collections, sorted
 	renamed   map[string]bool // whether the rename of each key was acknowledged
 	unread    *unreadKeys
+	queue     *queue
+	doomed    []string // keys that may have a collection
 	stopped   bool
 	running   []func()
 }
@@ -46,6 +48,9 @@ func (c *cluster) startRivals() *rivals {
 	}
 	r.inTurn(r.repeatAtOnce, r.rename, r.unread.write, r.raceUpdates)
 	r.inTurn(r.raceScripts, r.raceWatches, r.raceInCollections, r.racePops)
+	r.queue = r.newQueue()
+	r.inTurn(r.queue.work)
+	r.inTurn(r.liveShortly, r.liveShortly, r.liveShortly, r.discardCollection)
 	return r
 }
 
@@ -71,7 +76,9 @@ func (r *rivals) audit(p *protection) {
 	r.await("the collections are read", r.checkCollections)
 	r.await("each renamed key has one name", r.brokenRename)
 	r.await("counts and folders agree with the keys", r.wrongCount)
+	r.queue.audit()
 	r.unread.audit()
+	r.deleteCollections()
 	if p != nil {
 		p.awaitSameKeys(rivalsPrefix)
 	}
@@ -150,6 +157,27 @@ func (r *rivals) rename(n int) {
 	r.renamed[key] = r.answered("a rename", r.transact(lines[first], lines[1-first]))
 }
 
+// liveShortly puts and deletes a few keys at random, and never uses them again. So a standby that merges their changes
+// wrongly stays different.
+func (r *rivals) liveShortly(n int) {
+	for range 4 {
+		key := fmt.Sprint(rivalsPrefix, "short/", n+r.random.IntN(4))
+		op := client.Op{Kind: client.OpDelete, Key: []byte(key)}
+		if r.chance(50) {
+			op.Kind, op.Value = client.OpPut, fmt.Append(nil, r.random.Uint32())
+		}
+		if !r.answered("a short life", r.batch(op)[0].Err) {
+			return
+		}
+	}
+}
+
+func (r *rivals) batch(ops ...client.Op) []client.OpResult {
+	return need(ask(r.world, func(ctx context.Context) ([]client.OpResult, error) {
+		return r.overGo.Batch(ctx, ops), nil
+	}))
+}
+
 func (r *rivals) brokenRename() error {
 	values, err := r.export(rivalsPrefix)
 	if err != nil {
@@ -225,7 +253,8 @@ func TestRivals(t *testing.T) {
 		r := c.startRivals()
 		for _, what := range []string{
 			"an idempotency key", "a rename", "an expiry", "a script", "WATCH", "a move of elements", "collections",
-			"a revoked token", "Update", "BLPOP",
+			"a revoked token", "Update", "BLPOP", "a listing of the queue", "a resumed watch", "a short life",
+			"a discarded collection",
 		} {
 			c.await("checks of "+what, func() error {
 				if count := w.outcome.Counts["checked "+what]; count < 5 {
@@ -242,5 +271,6 @@ func TestRivals(t *testing.T) {
 		c.heal()
 		r.stop()
 		r.audit(p)
+		r.awaitNoPages()
 	})
 }

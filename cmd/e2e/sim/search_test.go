@@ -30,6 +30,7 @@ var (
 	workers  = flag.Int("workers", runtime.NumCPU(), "how many seeds run at a time")
 	reports  = flag.String("reports", "../../../reports", "the directory that gets the timeline and the logs of each failure")
 	only     = flag.String("only", "", "the faults, operations and recoveries that may occur, separated by commas; empty: all")
+	shrink   = flag.String("shrink", "", "shrink only the seed's thresholds whose names have this prefix")
 	known    = flag.String("known", "", "a regular expression for violations after which a run continues; they still fail it")
 	stop     = flag.Bool("stop", false, "begin no further seed after a failure")
 	keep     = flag.Bool("keep", false, "also keep the timeline and the logs of runs that pass")
@@ -45,6 +46,8 @@ type outcome struct {
 	Counts     map[string]int // by "fault kill", "operation drain", …
 	Simulated  time.Duration
 	Figures    []string
+	Paths      []string       // that the run has taken
+	Thresholds map[string]int // that the seed has shrunk
 
 	cpu time.Duration
 	dir string // empty: deleted
@@ -64,7 +67,7 @@ func simulate(t *testing.T, seed uint64, scenario func(*world), flags ...string)
 	}
 	child := exec.CommandContext(t.Context(), os.Args[0], append([]string{
 		"-test.run=^" + t.Name() + "$", fmt.Sprint("-seed=", seed), "-seeds=1", "-child=" + dir, "-only=" + *only, "-profile=" + *profile, "-defect=" + *defect,
-		"-known=" + *known, fmt.Sprint("-debug=", *debug),
+		"-known=" + *known, "-shrink=" + *shrink, fmt.Sprint("-debug=", *debug),
 	}, flags...)...)
 	child.Env = []string{"GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=8GiB", "GODEBUG=tracebacklabels=1", "TMPDIR=" + filepath.Join(dir, "files")}
 	child.Env = append(child.Env, "GOCOVERDIR="+os.Getenv("GOCOVERDIR")) // go test -cover merges all data there
@@ -85,13 +88,13 @@ func simulate(t *testing.T, seed uint64, scenario func(*world), flags ...string)
 }
 
 // TestCluster runs the seeds. A seed decides the shape of the cluster and what is tried, but not how goroutines are scheduled.
-func TestCluster(t *testing.T) { search(t, "sim-cluster", 2, (*world).explore) }
+func TestCluster(t *testing.T) { checkPaths(t, search(t, "sim-cluster", 2, (*world).explore)) }
 
 // TestPairs runs each pair of recoveries once, beside a continuous backup and a standby.
 func TestPairs(t *testing.T) { search(t, "sim-pairs", uint64(len(pairs())), (*world).undergoPair) }
 
 // search runs a scenario with each seed. target is that of make.
-func search(t *testing.T, target string, seeds uint64, scenario func(*world)) {
+func search(t *testing.T, target string, seeds uint64, scenario func(*world)) (all []outcome) {
 	var mu sync.Mutex
 	var runs errgroup.Group
 	runs.SetLimit(*workers)
@@ -108,12 +111,14 @@ func search(t *testing.T, target string, seeds uint64, scenario func(*world)) {
 			}
 			mu.Lock()
 			defer mu.Unlock()
+			all = append(all, o)
 			total.cpu, total.Simulated = total.cpu+o.cpu, total.Simulated+o.Simulated
 			for name, count := range o.Counts {
 				total.Counts[name] += count
 			}
 			fmt.Printf("seed %d: %d violations in %.0f simulated s, %.1f s of CPU time\n", seed, len(o.Violations), o.Simulated.Seconds(), o.cpu.Seconds())
 			if len(o.Violations) > 0 {
+				t.Logf("seed %d has shrunk %v", seed, o.Thresholds)
 				t.Errorf("seed %d:\n%s\ntimeline and logs: %s\nrepeat: make %s FIRST=%[1]d SEEDS=1", seed, strings.Join(o.Violations, "\n"), o.dir, target)
 			}
 			return nil
@@ -121,6 +126,7 @@ func search(t *testing.T, target string, seeds uint64, scenario func(*world)) {
 	}
 	require.NoError(t, runs.Wait())
 	printCounts(&total)
+	return all
 }
 
 func printCounts(total *outcome) {

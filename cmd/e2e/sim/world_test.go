@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/internal/testkit/memnet"
 )
@@ -35,6 +36,7 @@ type world struct {
 	network       *memnet.Network
 	addresses     int // that machines have taken
 	processes     registry
+	knobs         *knobs
 	desk          *process // the operator's machine, which no fault hits
 	logs          *logs
 	timeline      *os.File
@@ -61,6 +63,8 @@ func runWorld(seed uint64, dir string, scenario func(*world)) int {
 	w.logs = &logs{out: bufio.NewWriter(need(os.Create(filepath.Join(dir, "logs")))), began: w.began, counts: map[string]map[string]int{}}
 	must(os.MkdirAll(w.dir, 0o750))
 	system.Simulate(w.processes.ofCaller)
+	w.knobs = newKnobs(&w.processes)
+	knob.Simulate(w.knobs)
 	w.desk = w.newProcess("operator", &machine{ip: w.newAddress()})
 	ended := make(chan struct{})
 	w.desk.spawn(func() {
@@ -82,7 +86,7 @@ func runWorld(seed uint64, dir string, scenario func(*world)) int {
 		w.mu.Unlock()
 	}
 	w.mu.Lock()
-	w.outcome.Simulated = time.Since(w.began)
+	w.outcome.Simulated, w.outcome.Paths, w.outcome.Thresholds = time.Since(w.began), w.knobs.paths(), w.knobs.shrunk
 	must(errors.Join(w.logs.flush(), os.WriteFile(filepath.Join(dir, outcomeFile), need(json.Marshal(w.outcome)), 0o600)))
 	return 0
 }
