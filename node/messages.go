@@ -41,7 +41,7 @@ func fromShare(s *txn.Share) []*kringv1.Request_Part {
 		part.Op, part.Key = kringv1.Op_OP_DELETE, write.Key
 		if write.Op == entry.OpPut {
 			part.Op, part.Value, part.Attributes = kringv1.Op_OP_PUT, write.Value, wire.FromAttributes(&write.Attributes)
-			part.TtlMillis = s.TTLs[i-len(s.Checks)]
+			part.TtlMillis, part.Renewal = s.TTLs[i-len(s.Checks)], write.Renewal
 		}
 	}
 	return parts

@@ -75,6 +75,9 @@ func (s *session) admit(r *request, req *kringv1.Request, partitions uint32, at 
 		}
 	}
 	n.addDefaultTTLs(req)
+	for _, part := range req.Parts {
+		part.Renewal = part.Renewal && n.level() >= role.AtomicRenewalLevel
+	}
 	if err := r.check(req, partitions); err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/node/entry"
@@ -172,4 +173,35 @@ func TestVirtualTouches(t *testing.T) {
 		}
 		w.expect("delete session expired")
 	})
+}
+
+// Nodes of a lower level cannot decode the mark of a renewal in a transaction.
+func TestVirtualRenewalsInATransaction(t *testing.T) {
+	for level, want := range map[uint32]string{role.RenewalLevel: "renewed", role.AtomicRenewalLevel: "written"} {
+		bubble.Run(t, func(t *testing.T) {
+			v := newVirtual(t, 3, ring.Settings{Partitions: 8, Replicas: 3, MinInSync: 2, Level: level})
+			v.healthy()
+			cl, ctx := v.client(), t.Context()
+			var ops []client.Op
+			for _, tag := range strings.Fields("{a} {b} {c} {d} {e} {f}") {
+				ops = append(ops, client.Op{Key: []byte(tag + "renewed"), Options: []client.Option{client.Renewal()}},
+					client.Op{Key: []byte(tag + "written")})
+			}
+			first := map[string]string{} // event of each tag
+			for change, err := range cl.Watch(ctx, client.Range{}, client.WatchOptions{SkipRenewals: true}) {
+				require.NoError(t, err)
+				if change.Kind == client.ChangeSynced {
+					_, err := cl.Atomic(ctx, ops)
+					require.NoError(t, err)
+				}
+				if tag, name, ok := strings.Cut(string(change.Key), "}"); ok && first[tag] == "" {
+					require.Equal(t, want, name, "level %d", level)
+					first[tag] = name
+				}
+				if len(first) == len(ops)/2 {
+					break
+				}
+			}
+		})
+	}
 }

@@ -160,6 +160,7 @@ func addPart(s *txn.Share, part *kringv1.Request_Part) *kverr.Error {
 		}
 	case kringv1.Op_OP_PUT:
 		put := entry.Entry{Op: entry.OpPut, Key: part.Key, Value: part.Value, Attributes: wire.ToAttributes(part.Attributes)}
+		put.Renewal = part.Renewal
 		if part.TtlMillis != 0 {
 			put.Attributes.ExpiresMillis = part.TtlMillis // the protocol replaces the duration with a time
 		}

@@ -23,7 +23,8 @@ package ring
 //	   restores come from their backup
 //	12 coordinators keep their newest decisions, and the losses that no operator has released;
 //	   nodes list folders, and mark renewals in their logs
-const NewestLevel = 12
+//	13 nodes mark renewals within transactions
+const NewestLevel = 13
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5

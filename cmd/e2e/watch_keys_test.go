@@ -21,9 +21,10 @@ import (
 func TestWatchKeys(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16})
+	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	t.Run("recipes", func(t *testing.T) { testRecipes(t, f) })
 	t.Run("renewals", func(t *testing.T) { testRenewals(t, f) })
+	t.Run("renewals of Redis", func(t *testing.T) { testRedisRenewals(t, f) })
 	t.Run("command", func(t *testing.T) {
 		f.kring(t, "put", "c/1", "a\x1b")
 		_, out := f.kring(t, "watch", "c/", "--since", "damaged", "--values", "-n", "1")

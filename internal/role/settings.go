@@ -17,6 +17,9 @@ const FolderLevel = 12
 // RenewalLevel is the cluster level from which nodes mark the log entries that change only a TTL.
 const RenewalLevel = 12
 
+// AtomicRenewalLevel is the cluster level from which the parts of a transaction can have that mark too.
+const AtomicRenewalLevel = 13
+
 // UnsureSettings begins the event of restored coordinators that have found different settings of unknown age.
 const UnsureSettings = "the restored coordinators cannot tell which settings are the newest"
 

@@ -69,7 +69,7 @@ type Entry struct {
 	Value       []byte
 	Attributes  Attributes
 	IsNumber    bool         // Value is the decimal result of an increment
-	Renewal     bool         // the put changes only the expiry; from cluster level 12 on
+	Renewal     bool         // the put changes only the expiry; from cluster level 12 on, in Parts from 13
 	Idempotency *Idempotency // nil: none
 	Parts       []Entry      // of a transaction: its puts and deletes, each with the Seq, Epoch and HybridTime of e
 	Run         *Run         // of a transaction over several partitions

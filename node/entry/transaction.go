@@ -13,7 +13,7 @@ import (
 // The parts of a transaction stand in its entry one after the other, little endian:
 //
 //	op               1 byte: OpPut or OpDelete; in Run.Held also OpNoop
-//	flags            2 bytes: those of the attributes
+//	flags            2 bytes: those of the attributes, and flagRenewal
 //	length of key    2 bytes
 //	length of value  4 bytes
 //	key, attributes, value   as in an entry
@@ -58,7 +58,7 @@ func validateParts(parts []Entry, held bool) error {
 			asDelete := *part // both have only a key
 			asDelete.Op, part = OpDelete, &asDelete
 		}
-		if part.Op != OpPut && part.Op != OpDelete || part.IsNumber || part.Renewal || part.Idempotency != nil {
+		if part.Op != OpPut && part.Op != OpDelete || part.IsNumber || part.Idempotency != nil {
 			return errors.New("entry: a part of a transaction is a plain put or delete")
 		}
 		if err := part.Validate(); err != nil {
@@ -89,7 +89,11 @@ func appendParts(dst []byte, parts []Entry) []byte {
 	le := binary.LittleEndian
 	for i := range parts {
 		p := &parts[i]
-		dst = le.AppendUint16(append(dst, byte(p.Op)), p.Attributes.flags())
+		flags := p.Attributes.flags()
+		if p.Renewal {
+			flags |= flagRenewal
+		}
+		dst = le.AppendUint16(append(dst, byte(p.Op)), flags)
 		dst = le.AppendUint32(le.AppendUint16(dst, uint16(len(p.Key))), uint32(len(p.Value)))
 		dst = append(p.Attributes.appendTo(append(dst, p.Key...)), p.Value...)
 	}
@@ -108,6 +112,7 @@ func (e *Entry) decodeParts() error {
 		if d.short || valueBytes > int64(len(d.b)) {
 			return fmt.Errorf("%w: transaction cut short", ErrMalformed)
 		}
+		part.Renewal, flags = flags&flagRenewal != 0, flags&^flagRenewal
 		if flags&^flagAttributes != 0 {
 			return fmt.Errorf("%w: unknown flags %#x in a transaction", ErrMalformed, flags)
 		}

@@ -121,6 +121,7 @@ type options struct {
 	unary           bool
 	ttl, ttlIfNew   time.Duration
 	noDefaultTTL    bool
+	renewal         bool
 	idempotencyKey  string
 	idempotencyHash []byte
 	once            bool // IdempotencyKey was given, even an empty one
@@ -159,6 +160,11 @@ func TTL(d time.Duration) Option { return func(o *options) { o.ttl = d } }
 
 // NoDefaultTTL exempts a Put or an Incr from the default TTL of its key's prefix, which an operator may have set.
 func NoDefaultTTL() Option { return func(o *options) { o.noDefaultTTL = true } }
+
+// Renewal declares that an OpPut of Atomic changes only the TTL, so that watches with SkipRenewals leave it out. The
+// nodes do not compare the values: put the one that you have read, with IfVersion. Below cluster level 13, and outside
+// Atomic, it has no effect.
+func Renewal() Option { return func(o *options) { o.renewal = true } }
 
 // TTLIfNew is TTL for a key that Incr creates. It needs cluster level 4.
 func TTLIfNew(d time.Duration) Option { return func(o *options) { o.ttlIfNew = d } }

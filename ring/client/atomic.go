@@ -207,7 +207,7 @@ func partOf(op *Op) (*kringv1.Request_Part, error) {
 	}
 	switch op.Kind {
 	case OpPut:
-		part.Op, part.Value = kringv1.Op_OP_PUT, op.Value
+		part.Op, part.Value, part.Renewal = kringv1.Op_OP_PUT, op.Value, o.renewal
 		part.Attributes, part.TtlMillis, part.NoDefaultTtl = fromAttributes(&o.attributes), millisUp(o.ttl), o.noDefaultTTL
 		return part, checkAttributes(part.Attributes)
 	case OpGet:

@@ -62,8 +62,8 @@ type WatchOptions struct {
 	// Absent makes a watch of OneKey begin after the read that has returned it. If Condition.AbsentSince has failed for a key that
 	// is absent, the history tells whether the key has existed meanwhile.
 	Absent Absence
-	// SkipRenewals leaves out the puts of Touch, which change only the TTL and the version. The present state may still
-	// include some before ChangeSynced. It needs cluster level 12.
+	// SkipRenewals leaves out the puts of Touch and Renewal, which change only the TTL and the version. The present
+	// state may still include some before ChangeSynced. It needs cluster level 12.
 	SkipRenewals bool
 }
 

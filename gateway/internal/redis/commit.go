@@ -189,7 +189,9 @@ func (at *attempt) send(ctx context.Context, ops []client.Op) ([]client.OpResult
 	op := &ops[0]
 	// A plain delete of an absent key logs nothing, so WATCH would miss that the key has existed within this attempt.
 	s := at.slots[resp.Text(op.Key)]
-	if len(ops) > 1 || op.Kind == client.OpCheck || op.Kind == client.OpDelete && (s == nil || s.version == 0) {
+	// Only a transaction can mark a renewal, but the largest values fit into none.
+	renews := s != nil && s.entry.KeepsValue() && at.bytes <= client.MaxAtomicBytes
+	if len(ops) > 1 || renews || op.Kind == client.OpCheck || op.Kind == client.OpDelete && (s == nil || s.version == 0) {
 		return at.Client.Atomic(ctx, ops, append(at.lessons.bulk.options(), client.Reserve(at.reservation))...)
 	}
 	if at.reservation != 0 {
@@ -222,6 +224,9 @@ func (s *slot) operation(key string, f *flushed) client.Op {
 	}
 	value, pages := e.Flush(key)
 	op.Kind, op.Value, f.writes = client.OpPut, value, append(f.writes, pages...)
+	if e.KeepsValue() {
+		op.Options = append(op.Options, client.Renewal())
+	}
 	var attributes client.Attributes
 	if origin, ok := e.Origin.(*client.Attributes); ok {
 		// The key keeps what a REST client has stored with it. A default TTL applies only to a new value.

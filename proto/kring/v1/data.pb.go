@@ -1443,6 +1443,7 @@ type Request_Part struct {
 	TtlMillis     uint64                 `protobuf:"varint,5,opt,name=ttl_millis,json=ttlMillis,proto3" json:"ttl_millis,omitempty"`            // put: as in Request
 	Condition     *Condition             `protobuf:"bytes,6,opt,name=condition,proto3" json:"condition,omitempty"`                              // not with get
 	NoDefaultTtl  bool                   `protobuf:"varint,7,opt,name=no_default_ttl,json=noDefaultTtl,proto3" json:"no_default_ttl,omitempty"` // put: as in Request
+	Renewal       bool                   `protobuf:"varint,30,opt,name=renewal,proto3" json:"renewal,omitempty"`                                // put: it changes only the TTL. Nodes ignore this below cluster level 13
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1522,6 +1523,13 @@ func (x *Request_Part) GetCondition() *Condition {
 func (x *Request_Part) GetNoDefaultTtl() bool {
 	if x != nil {
 		return x.NoDefaultTtl
+	}
+	return false
+}
+
+func (x *Request_Part) GetRenewal() bool {
+	if x != nil {
+		return x.Renewal
 	}
 	return false
 }
@@ -2160,7 +2168,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"g\n" +
 	"\rBatchResponse\x120\n" +
 	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\x12$\n" +
-	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xda\b\n" +
+	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xf4\b\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -2193,7 +2201,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\aguarded\x18d \x01(\bR\aguarded\x12\x14\n" +
 	"\x05fence\x18e \x01(\x04R\x05fence\x12\x12\n" +
 	"\x04near\x18f \x01(\bR\x04near\x12\x17\n" +
-	"\ain_zone\x18Y \x01(\bR\x06inZone\x1a\xfa\x01\n" +
+	"\ain_zone\x18Y \x01(\bR\x06inZone\x1a\x94\x02\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -2204,7 +2212,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"ttl_millis\x18\x05 \x01(\x04R\tttlMillis\x121\n" +
 	"\tcondition\x18\x06 \x01(\v2\x13.kring.v1.ConditionR\tcondition\x12$\n" +
-	"\x0eno_default_ttl\x18\a \x01(\bR\fnoDefaultTtl\"\x87\x02\n" +
+	"\x0eno_default_ttl\x18\a \x01(\bR\fnoDefaultTtl\x12\x18\n" +
+	"\arenewal\x18\x1e \x01(\bR\arenewal\"\x87\x02\n" +
 	"\n" +
 	"Attributes\x12!\n" +
 	"\fcontent_type\x18\x01 \x01(\tR\vcontentType\x12)\n" +

@@ -216,6 +216,9 @@ func (c *call) store(i int, e *Entry) {
 	case e.outgrown(&c.Env):
 		e.convert(&c.Env)
 	}
+	if e != nil {
+		e.written = true
+	}
 	c.keys.Put(c.args[i], e)
 }
 

@@ -64,6 +64,7 @@ type Entry struct {
 	storedSize int
 	paged      bool // it is a tree
 	opened     bool
+	written    bool // a command has created or moved it, or has changed more than its expiry
 
 	// Of an opened collection.
 	members members  // of a hash, set or sorted set
@@ -96,6 +97,9 @@ func (e *Entry) ContentType() string {
 
 // Paged reports whether the entry is a tree. No command on it can be undone. It is false for nil.
 func (e *Entry) Paged() bool { return e != nil && e.paged }
+
+// KeepsValue reports whether commands have changed at most the expiry of a stored entry. It is false for nil.
+func (e *Entry) KeepsValue() bool { return e != nil && !e.written }
 
 // Tree returns the tree of an entry that a command has opened, or nil.
 func (e *Entry) Tree() *tree.Tree {

@@ -149,6 +149,13 @@ func (c *call) storeUntil(e *Entry, expiry Expiry) {
 	c.store(1, e)
 }
 
+// renew is storeUntil for a command that changes only the expiry.
+func (c *call) renew(e *Entry, expiry Expiry) {
+	written, paged := e.written, e.paged
+	c.storeUntil(e, expiry)
+	e.written = written || e.paged != paged
+}
+
 func expire(c *call, form timeForm) resp.Value {
 	var nx, xx, gt, lt bool
 	for i := 3; i < len(c.args); i++ {
@@ -173,7 +180,7 @@ func expire(c *call, form timeForm) resp.Value {
 	if nx && has || xx && !has || gt && (!has || wanted <= old) || lt && has && wanted >= old {
 		return resp.Int(0)
 	}
-	c.storeUntil(e, expiry)
+	c.renew(e, expiry)
 	return resp.Int(1)
 }
 
@@ -182,7 +189,7 @@ func persist(c *call) resp.Value {
 	if e == nil || e.Expiry.At == 0 {
 		return resp.Int(0)
 	}
-	c.storeUntil(e, Expiry{})
+	c.renew(e, Expiry{})
 	return resp.Int(1)
 }
 

@@ -145,7 +145,7 @@ func getEx(c *call) resp.Value {
 	o := c.textOptions(2)
 	e := c.find(1, String)
 	if e != nil && (o.time != 0 || o.ending == "persist" && e.Expiry.At != 0) {
-		c.storeUntil(e, c.expiryOption(o))
+		c.renew(e, c.expiryOption(o))
 	}
 	return textOf(e)
 }
