@@ -110,7 +110,10 @@ type Ticket struct {
 	waiter *waiter // nil: the request did not wait
 }
 
-func (q *queues) init(of resource) { q.of, q.start, q.clients = of, time.Now(), map[Caller]*client{} }
+func (q *queues) init(of resource) {
+	q.of, q.start, q.clients = of, time.Now(), map[Caller]*client{}
+	q.track()
+}
 
 func (q *queues) now() time.Duration { return time.Since(q.start) }
 
