@@ -109,6 +109,7 @@ linters:
             - github.com/kringdb/kring/node/txn$
             - github.com/kringdb/kring/node/internal/replayed$
             - github.com/kringdb/kring/internal/flow/trickle$
+            - github.com/kringdb/kring/internal/knob$
             - github.com/kringdb/kring/internal/spare$
             - github.com/kringdb/kring/internal/wording$
           deny:

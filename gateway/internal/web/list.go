@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"net/http"
 	"strconv"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/web/jsonout"
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/folder"
+	"github.com/kringdb/kring/internal/knob"
 	"github.com/kringdb/kring/internal/parse"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
@@ -169,7 +171,8 @@ func (l *listing) resume(text string) error {
 	return nil
 }
 
-// fillPage collects the keys of a page, and returns the cursor of the next one; empty: there is none.
+// fillPage collects the keys of a page, and returns the cursor of the next one; empty: there is none. A page
+// that runs out of time ends with the keys that it has.
 func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cursor string, err error) {
 	longest := max(int(srv.core.Limits.MaxAnswerBytes)/2, maxPageBytes*3/2) // keys can be six times as long in JSON
 	var last []byte
@@ -183,6 +186,9 @@ func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cu
 		return !full && admission.Meter(ctx, bytes)
 	})
 	for item, err := range srv.keys.Scan(scanning, l.Range) {
+		if err != nil && last != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return l.cursor(last), nil
+		}
 		if err != nil && !refused.Load() {
 			return "", err
 		}
@@ -200,7 +206,8 @@ func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cu
 			counted += more
 		}
 		size, last = size+len(item.Key)+len(item.Value), item.Key
-		full = page.keys+page.folders == l.page || size >= maxPageBytes || page.size() >= longest
+		full = page.keys+page.folders == l.page || page.size() >= longest ||
+			knob.Reached("rest.page-bytes", size, maxPageBytes)
 	}
 	return "", nil
 }
