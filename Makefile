@@ -24,6 +24,7 @@ Search for faults
   sim-cluster       whole clusters on virtual time, with overlapping faults (SEEDS=, FIRST=)
   sim-pairs         each pair of recoveries, with a continuous backup and a standby
   sim-memory        mixes of large requests at a small gateway (SEEDS=20 FIRST=1)
+  sim-links         large values and long jobs on simulated thin links (SEEDS=, FIRST=)
   sim-large         a simulated cluster of 100 nodes (NODES=)
   search            all seeded searches, with new seeds (DURATION=)
   soak              real processes under faults and load (DURATION=, SEED=, LASTING=, GROUP_SIZE=, SKEW=)
@@ -125,6 +126,10 @@ sim-pairs:
 sim-memory: SEEDS = 20
 sim-memory:
 	$(SIM_CLUSTER) -run '^TestMemory$$' -seeds $(SEEDS) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
+
+sim-links: SEEDS = 20
+sim-links:
+	$(SIM_CLUSTER) -run '^TestThinLinks$$' -seeds $(SEEDS) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
 
 sim-large:
 	$(SIM_CLUSTER) -run '^TestLargeCluster$$' -nodes $(or $(NODES),100) -reports $(REPORTS) $(TEST_FLAGS)

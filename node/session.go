@@ -186,7 +186,9 @@ func (s *session) respond(r *request) {
 	if len(r.response.States) > 0 || r.late {
 		s.refuseIfUnread(r)
 	}
-	s.node.metrics.answered(r.response.Code)
+	if !r.willRepeat() {
+		s.node.metrics.answered(r.response.Code)
+	}
 	s.node.measure(r)
 	s.node.discharge(r)
 	r.size = r.response.SizeVT()

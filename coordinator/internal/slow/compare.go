@@ -154,6 +154,9 @@ func (c *comparison) slow(id ring.NodeID) *finding {
 		if f != nil && f.cause == causeDisk && c.fillsOwnDisk(id, win) {
 			continue
 		}
+		if f != nil && f.cause == causeNetwork && c.fillsOwnLink(id, win) {
+			continue
+		}
 		if f != nil && (!receives || !f.queued) {
 			return f
 		}

@@ -88,7 +88,8 @@ type witness struct {
 	chores, moves    series                 // 1 for each report during which the node had chores, or received copies
 	lost             map[ring.NodeID]uint32 // of its own packets to each peer, by the newest report
 
-	disk disk
+	disk    disk
+	network series // kB a second on its link
 }
 
 // add stores a report of a node. Only the sender of a packet sees its loss, so the worse direction counts for a link.
@@ -109,6 +110,7 @@ func (w *witness) add(req *kringv1.HeartbeatRequest, now time.Time) {
 	w.chores.push(one[d.GetChores()])
 	w.moves.push(one[len(req.GetTransfers()) > 0])
 	w.disk.add(d.GetDisk())
+	w.network.push(d.GetNetworkKilobytes())
 	w.sync.push(d.GetSyncMicros())
 	w.stall.push(max(d.GetStallMicros(), 1))
 	w.cpu.push(max(d.GetCpuPercent(), 1))
