@@ -55,6 +55,7 @@ func (l *Link) MayBeSlow(bytes int) bool {
 // the time that recent transfers have taken, because one that times out wastes the link.
 func (l *Link) Carry(ctx context.Context, r Request, meter *flow.Meter, transfer func() (bytes int)) error {
 	timeout, admitted := time.Until(r.Deadline), false
+	r.Patient = true // its timeout is known, so the queue need not look for a flood
 	r.Gone = func() bool { return !admitted && time.Until(r.Deadline) < min(2*l.latency, timeout*7/8) }
 	ticket, err := l.Enter(ctx, r)
 	if err != nil {

@@ -41,8 +41,7 @@ func newConnection(address string, relay flow.Dialer, extra []grpc.DialOption) (
 // carry runs a transfer on the connection for bulk data, in its turn. Each node has its own turns, so that one that is
 // slow does not fill the window.
 func (n *node) carry(ctx context.Context, link *admission.Link, r admission.Request, transfer func() int) *kverr.Error {
-	caller := admission.CallerOf(ctx)
-	r.Client, r.Patient = caller.Client+"\x00"+string(n.id), r.Patient || caller.Patient
+	r.Client = admission.CallerOf(ctx).Client + "\x00" + string(n.id)
 	switch err := link.Carry(ctx, r, n.bulk.meter, transfer); {
 	case err == nil:
 		return nil
@@ -56,7 +55,6 @@ func (n *node) carry(ctx context.Context, link *admission.Link, r admission.Requ
 // doLarge sends w on the stream for large values. bytes is the size to expect of it or of its answer.
 func (n *node) doLarge(ctx context.Context, q *call, w *waiter, bytes int) *kverr.Error {
 	r := admission.Request{Cost: bytes, Deadline: w.deadline, Resumes: w.reserved}
-	r.Patient = q.doubt || q.bulk
 	if w.request.Near { // its deadline moves up to this limit while the node's data arrives
 		r.Deadline = w.progress.Limit
 		w.progress.Begin(&n.bulk.meter.Received)

@@ -51,7 +51,6 @@ func (n *node) scanInTurn(ctx context.Context, req *kringv1.ScanRequest, last in
 	}
 	deadline, _ := ctx.Deadline()
 	r := admission.Request{Cost: last, Deadline: cmp.Or(deadline, time.Now().Add(trickle.LongestWait))}
-	r.Patient = true
 	refusal := n.carry(ctx, n.links.down, r, func() int {
 		resp, err = n.scan(ctx, req)
 		return resp.SizeVT()
