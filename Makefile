@@ -76,7 +76,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-large search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-links sim-large search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 help:
 	@:$(info $(HELP))

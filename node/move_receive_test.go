@@ -17,11 +17,11 @@ import (
 )
 
 func TestSnapshotsReuseConnections(t *testing.T) {
-	c := moveConnections{dial: func(address string) (*grpc.ClientConn, error) {
-		return grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())) // connects only for a call
+	c := moveConnections{options: func(extra ...grpc.DialOption) []grpc.DialOption {
+		return append(extra, grpc.WithTransportCredentials(insecure.NewCredentials())) // connects only for a call
 	}}
 	now := time.Now()
-	take := func(address string) *grpc.ClientConn {
+	take := func(address string) *moveConnection {
 		conn, err := c.take(address)
 		require.NoError(t, err)
 		t.Cleanup(func() { conn.Close() })
