@@ -42,14 +42,7 @@ func evictedStore(t *testing.T, valueBytes int) store.Store {
 	h.Write(0, entries...)
 	require.NoError(t, h.Flush())
 	require.NoError(t, store.CompactAll(s))
-	require.NoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-		f, gone := os.Open(path) // Pebble deletes old tables in the background
-		if gone == nil {
-			require.NoError(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
-			require.NoError(t, f.Close())
-		}
-		return err
-	}))
+	evict(t, dir)
 	for i := 0; i < len(entries); i += len(entries) / 16 { // the next compaction must rewrite every table
 		h.Write(0, storetest.Put(s.(store.Historian).LastApplied(0)+1, 1, string(entries[i].Key), ""))
 	}
@@ -87,10 +80,36 @@ func TestSequentialWorkReadsPiecesOfRealFiles(t *testing.T) {
 				t.Skip("this file system has no device")
 			}
 			reads, _ := s.(interface{ Disk() *cold.Disk }).Disk().Misses()
-			t.Log(reads, "reads of", bytes, "bytes")
 			require.InEpsilon(t, sequentialBytes, bytes, 0.4)
 			require.Less(t, int(reads), sequentialBytes/(80<<10))
 			require.GreaterOrEqual(t, int(reads), bytes/cold.PieceBytes, "Linux has read past the queue")
 		})
 	}
+}
+
+// evict removes all files from the page cache.
+func evict(t *testing.T, dir string) {
+	require.NoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		f, gone := os.Open(path) // Pebble deletes old tables in the background
+		if gone == nil {
+			require.NoError(t, unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+			require.NoError(t, f.Close())
+		}
+		return err
+	}))
+}
+
+func TestTheLogReadsNoPageThatItOverwrites(t *testing.T) {
+	const pages = 64
+	dir := t.TempDir()
+	s, err := store.New(dir, store.Options{SegmentBytes: 2 << 20})
+	require.NoError(t, err)
+	h := storetest.NewHandle(t, s)
+	evict(t, dir)
+	before := deviceBytes(t)
+	for seq := range uint64(pages) {
+		h.Write(0, storetest.Put(seq+1, 1, "key", string(make([]byte, 4096))))
+	}
+	require.Less(t, deviceBytes(t)-before, pages*4096*3/4)
+	require.NoError(t, h.Close())
 }

@@ -130,7 +130,7 @@ func TestTurnsAdmitWhatEndsInTime(t *testing.T) {
 }
 
 func TestJobsLeaveMostOfTheDepthToRequests(t *testing.T) {
-	for _, c := range []struct{ depth, requests, readers int }{{15, 100, 6}, {15, 0, 16}, {1, 100, 2}} {
+	for _, c := range []struct{ depth, requests, readers int }{{47, 100, 6}, {47, 0, 48}, {1, 100, 2}} {
 		synctest.Test(t, func(t *testing.T) {
 			d := New(pacer.New())
 			d.markCold()

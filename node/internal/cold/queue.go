@@ -29,8 +29,10 @@ type operation struct {
 	alone    bool // the device's queue was as short as it gets
 }
 
-// slots returns the weight of an operation. A piece takes volumes one to six times as long as a block.
-func (o *operation) slots() int { return 1 + min(o.bytes, PieceBytes)/(PieceBytes/2) }
+// pieceSlots is the weight of a piece, which takes volumes one to six times as long as a block.
+const pieceSlots = 3
+
+func (o *operation) slots() int { return 1 + min(o.bytes, PieceBytes)*(pieceSlots-1)/PieceBytes }
 
 // Use is what the device has done since the start.
 type Use struct {

@@ -167,8 +167,8 @@ func (b Batch) Add(r *entry.Record, generation uint32) Location {
 		l.waiting = append(l.waiting, f)
 	}
 	before := len(f.buf)
-	if before+need > cap(f.buf) {
-		f.buf = slices.Grow(f.buf, max(need, frameTargetBytes-before))
+	if before+need+zeroBytes > cap(f.buf) { // with room for the padding
+		f.buf = slices.Grow(f.buf, max(need, frameTargetBytes-before)+zeroBytes)
 	}
 	var payload int
 	f.buf, payload = appendRecord(f.buf, r, generation)
@@ -282,7 +282,7 @@ func (l *Log) write(frames []*frame) error {
 			kind: frameBatch, segment: seg.number, offset: uint32(l.offset), synced: uint32(l.syncedTo), records: f.records,
 		}
 		h.seal(f.buf, l.salt)
-		if _, err := seg.file.WriteAt(f.buf, l.offset); err != nil {
+		if _, err := seg.file.WriteAt(seg.padded(f.buf, l.offset), l.offset); err != nil {
 			return fmt.Errorf("store: write %s at %d: %w", seg.name, l.offset, err)
 		}
 		l.offset += int64(len(f.buf))

@@ -84,6 +84,17 @@ func (s *segmentFiles) list() ([]uint64, error) {
 // one of them is written later, it counts all of them as written by the process (/proc/PID/io).
 const zeroBytes = 4 << 10
 
+// padded appends zeros to the last frame, up to the end of a page that it begins. Linux reads a page that is not cached
+// before it changes a part of it, which would add a read of the device to most syncs.
+func (s *segment) padded(frame []byte, offset int64) []byte {
+	end := offset + int64(len(frame))
+	lastPage := (end - 1) / zeroBytes * zeroBytes
+	if lastPage < offset {
+		return frame
+	}
+	return append(frame, make([]byte, min(lastPage+zeroBytes, s.size)-end)...)
+}
+
 // While no goroutine waits for a new file, it is synced in pieces of calmBytes, with pauses between them. If all 16 MiB
 // were synced at once, every other sync on that disk would wait for 100 ms (BenchmarkSyncWhileFileIsMade).
 const calmBytes = cold.PieceBytes
