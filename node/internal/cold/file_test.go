@@ -41,7 +41,7 @@ func openEndless(bad int64) (f *file, reads map[int]int) {
 func TestOnlyLongRunsGetPieces(t *testing.T) {
 	const streams = 100
 	for name, c := range map[string]struct{ turns, blocks, stride, pieces int }{
-		"whole partitions": {1, 120, 1, 2 * streams}, "an export": {10, 4, 1, 0}, "jumps": {1, 100, 3, 0},
+		"whole partitions": {1, 120, 1, 2 * streams}, "an export": {10, 4, 1, 0}, "jumps": {1, 100, 30, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			f, reads := openEndless(0)
@@ -57,6 +57,17 @@ func TestOnlyLongRunsGetPieces(t *testing.T) {
 				require.Less(t, reads[blockBytes]+reads[windowBytes], streams+16)
 			}
 		})
+	}
+}
+
+func TestCrowdedReadsGetPieces(t *testing.T) {
+	for _, stride := range []int64{3, -1} {
+		f, reads := openEndless(0)
+		for i := range int64(1000) {
+			_, err := f.ReadAt(make([]byte, blockBytes), 1<<30+i*stride*blockBytes)
+			require.NoError(t, err)
+		}
+		require.Less(t, reads[blockBytes]+reads[PieceBytes], 120, stride)
 	}
 }
 

@@ -12,6 +12,8 @@ const (
 	// thousand slow streams of an export.
 	windowBytes = 32 << 10
 	mostTrust   = 8
+	// A region of a file, as long as a piece, is crowded if it has crowdedJumps of the last recentJumps.
+	crowdedJumps, recentJumps = 4, 32
 )
 
 // streams finds sequential reads among all reads of a store. Linux follows only one stream for each open file, and
@@ -23,6 +25,9 @@ type streams struct {
 	// trust is the number of short runs that get a piece. Each long run adds two. So a job that reads whole partitions
 	// gets a piece at the start of each, and listings of a few keys get none.
 	trust int
+
+	jumps  [recentJumps]uint64 // the regions of the last misses that began a stream
+	jumped int
 }
 
 type stream struct {
@@ -80,4 +85,19 @@ func (s *streams) ahead(one stream) int {
 		return windowBytes
 	}
 	return 0
+}
+
+// crowds notes a miss that begins a stream, and reports whether it makes its region crowded. Scans of many small
+// partitions do that, and so do scans backwards, although none of their streams is long.
+func (s *streams) crowds(file uint64, offset int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	region, count := file+uint64(offset/PieceBytes), 0
+	s.jumps[s.jumped], s.jumped = region, (s.jumped+1)%recentJumps
+	for _, other := range &s.jumps {
+		if other == region {
+			count++
+		}
+	}
+	return count == crowdedJumps
 }
