@@ -68,6 +68,7 @@ func TestFigures(t *testing.T) {
 		{"NearReads", figureNearReads},
 		{"Cold", figureCold},
 		{"ColdTutorial", figureColdTutorial},
+		{"ColdGrowth", figureColdGrowth},
 	} {
 		t.Run(f.name, f.run)
 	}

@@ -9,8 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/testkit/volume"
 	"github.com/kringdb/kring/node/store"
 )
 
@@ -20,6 +23,18 @@ func (s shape) storeSizes(o *store.Options) {
 	if s.ReadTakes > 0 {
 		o.CacheBytes, o.ValueCacheBytes, o.MemTableBytes = 32<<10, 32<<10, 128<<10
 	}
+}
+
+// withLimits gives a cold disk limits that follow from its latency. The slower kind serves 2,000 operations and 25 MB a
+// second. It has no page cache, so a real volume would need far less.
+func (d *disk) withLimits(fs vfs.FS) vfs.FS {
+	latency := time.Duration(d.readsSlowBy.Load())
+	if latency == 0 {
+		return fs
+	}
+	serial := int(time.Second / latency)
+	d.volume.Limit(volume.Limits{Operations: 4 * serial, Bytes: 50_000 * serial})
+	return d.volume.Files(fs)
 }
 
 // checkLatencies times single requests while the cluster is whole. Many callers read and rewrite cold keys, and one

@@ -19,6 +19,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	waltypes "github.com/hashicorp/raft-wal/types"
+
+	"github.com/kringdb/kring/internal/testkit/volume"
 )
 
 // The values of -defect.
@@ -35,6 +37,7 @@ type disk struct {
 	readsSlowBy  atomic.Int64 // nanoseconds for each read of a table or a value file
 	hangs, fails atomic.Bool
 	taken        atomic.Int64 // bytes of other programs
+	volume       volume.Volume
 }
 
 // before is called for each operation of p on its disk. It delays the operation, and returns its error.
@@ -75,7 +78,7 @@ func (p *process) nodeFiles(memory *vfs.MemFS) vfs.FS {
 		}
 		return keepOrder(memory, op)
 	}))
-	return &nodeFiles{FS: faulty, memory: memory, disk: &p.machine.disk}
+	return &nodeFiles{FS: p.machine.disk.withLimits(faulty), memory: memory, disk: &p.machine.disk}
 }
 
 // keepOrder syncs Pebble's directory before each change of its names. Pebble relies on a file system that keeps their order.
