@@ -24,11 +24,10 @@ func Yield() {
 		p = new(pipe)
 		p.from, p.to, err = os.Pipe()
 	}
-	if err != nil || p.awaitPoll() != nil { // such as too many open files
-		runtime.Gosched()
-		return
+	if err == nil && p.awaitPoll() == nil { // without a pipe, the poll is only late
+		pipes.Put(p)
 	}
-	pipes.Put(p)
+	runtime.Gosched() // the goroutines that the poll has woken run first
 }
 
 func (p *pipe) awaitPoll() error {
