@@ -89,10 +89,14 @@ func (u *unreadKeys) note(change *api.Change) error {
 
 func (u *unreadKeys) write(n int) {
 	options := rest.PutOptions{TTL: pick(u.world, time.Second, 5*time.Second, 15*time.Second)}
-	_, err := ask(u.world, func(ctx context.Context) (rest.Answer, error) {
-		return u.rest.Put(ctx, fmt.Append(nil, unreadPrefix, n), []byte("x"), options)
-	})
-	u.answered("an unread key", err)
+	for i := range pick(u.world, 1, 4) { // these expire together, in one partition
+		_, err := ask(u.world, func(ctx context.Context) (rest.Answer, error) {
+			return u.rest.Put(ctx, fmt.Appendf(nil, "%s{%d}%d", unreadPrefix, n, i), []byte("x"), options)
+		})
+		if !u.answered("an unread key", err) {
+			return
+		}
+	}
 }
 
 func (u *unreadKeys) audit() {

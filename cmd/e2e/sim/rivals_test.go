@@ -246,11 +246,13 @@ func (r *rivals) checkRefused(s *server, gateway *rest.Client) {
 // Without faults, each rival must get answers. Then the gateways restart.
 func TestRivals(t *testing.T) {
 	search(t, "sim-cluster TEST_FLAGS=-run=TestRivals", 1, func(w *world) {
+		w.shrinkThresholds()
 		w.secure()
 		c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 8, Replicas: 3, MinInSync: 2})
 		p := c.protect(c.newLedger())
 		c.observe()
 		r := c.startRivals()
+		p.interruptApplier()
 		for _, what := range []string{
 			"an idempotency key", "a rename", "an expiry", "a script", "WATCH", "a move of elements", "collections",
 			"a revoked token", "Update", "BLPOP", "a listing of the queue", "a resumed watch", "a short life",
@@ -272,5 +274,6 @@ func TestRivals(t *testing.T) {
 		r.stop()
 		r.audit(p)
 		r.awaitNoPages()
+		c.awaitFreeBudgets()
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/crypt"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -144,7 +145,8 @@ func (r *taker) begin(ctx context.Context) (*writer, *archive.Catalog, error) {
 	}
 	r.id = at.GetClusterId()
 	r.makeRoom(ctx)
-	w := &writer{target: r.target, keys: r.PublicKeys, limit: cmp.Or(r.fileBytes, fileBytes), flushed: time.Now()}
+	limit := cmp.Or(r.fileBytes, knob.Value("backup.file-bytes", fileBytes))
+	w := &writer{target: r.target, keys: r.PublicKeys, limit: limit, flushed: time.Now()}
 	w.claim, err = newClaim(ctx, r.target, archive.Claims, backups.Sizes)
 	if errors.Is(err, target.ErrFull) && deletePartialFiles(ctx, r.target, backups.Sizes) == nil {
 		w.claim, err = newClaim(ctx, r.target, archive.Claims, backups.Sizes)
