@@ -59,7 +59,8 @@ func testRedisRenewals(t *testing.T, f *fixture) {
 	defer r.Close()
 	send(t, r, "mset {r}a 1 {r}same 1 {r}grown 1 {r}old 1 elsewhere 1", "hset {r}h f 1", "hset {r}field f 1")
 	var changed []string
-	for change, err := range c.Watch(ctx, client.Range{Prefix: []byte("{r}")}, client.WatchOptions{SkipRenewals: true}) {
+	tagged := client.Range{Prefix: []byte("{r}")}
+	for change, err := range c.Watch(ctx, tagged, client.WatchOptions{SkipRenewals: true}) {
 		require.NoError(t, err)
 		if change.Kind == client.ChangeSynced {
 			for _, pipeline := range []string{

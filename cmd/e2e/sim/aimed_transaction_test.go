@@ -53,6 +53,9 @@ func (c *cluster) failOverAt(step string) {
 		slices.Reverse(keys)
 	}
 	followers := slices.DeleteFunc(c.holders(), func(f *server) bool { return f == s || !victim.Holds(f.id) })
+	for _, f := range followers {
+		defer f.trouble()()
+	}
 	struck, end := context.WithTimeout(context.Background(), askTimeout)
 	defer end()
 	var mends []func()

@@ -189,9 +189,10 @@ func (at *attempt) send(ctx context.Context, ops []client.Op) ([]client.OpResult
 	op := &ops[0]
 	// A plain delete of an absent key logs nothing, so WATCH would miss that the key has existed within this attempt.
 	s := at.slots[resp.Text(op.Key)]
+	deletesAbsent := op.Kind == client.OpDelete && (s == nil || s.version == 0)
 	// Only a transaction can mark a renewal, but the largest values fit into none.
 	renews := s != nil && s.entry.KeepsValue() && at.bytes <= client.MaxAtomicBytes
-	if len(ops) > 1 || renews || op.Kind == client.OpCheck || op.Kind == client.OpDelete && (s == nil || s.version == 0) {
+	if len(ops) > 1 || renews || op.Kind == client.OpCheck || deletesAbsent {
 		return at.Client.Atomic(ctx, ops, append(at.lessons.bulk.options(), client.Reserve(at.reservation))...)
 	}
 	if at.reservation != 0 {
