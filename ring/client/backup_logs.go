@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -92,7 +93,7 @@ func (l *logReading) ask(ctx context.Context, turn int) {
 
 func (l *logReading) askNode(ctx context.Context, node ring.NodeID, ranges []*kringv1.LogRange) {
 	l.mu.Lock()
-	full := l.bytes >= logPagesBytes
+	full := knob.Reached("backup.answer-bytes", l.bytes, logPagesBytes)
 	l.mu.Unlock()
 	if full {
 		return
@@ -109,7 +110,7 @@ func (l *logReading) askNode(ctx context.Context, node ring.NodeID, ranges []*kr
 		switch {
 		case p.GetTrimmed():
 			l.trimmed = append(l.trimmed, l.ranges[p.GetPartition()])
-		case l.bytes < logPagesBytes:
+		case l.bytes < knob.Value("backup.answer-bytes", logPagesBytes):
 			l.pages, l.bytes = append(l.pages, p), l.bytes+len(p.GetRecords())
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/internal/knob"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -133,7 +134,7 @@ func (r *restoring) nextParts(places []uint32) (parts []*kringv1.Request_Part, b
 	for i := range all {
 		record, part := r.req.Records[places[i]], &all[i]
 		size := record.SizeVT()
-		if i > 0 && bytes+size > restoreStep {
+		if i > 0 && knob.Reached("restore.transaction-bytes", bytes+size, restoreStep+1) {
 			break
 		}
 		part.Key, part.Condition = record.Key, condition

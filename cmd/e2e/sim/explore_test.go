@@ -66,6 +66,10 @@ const rounds = 2
 
 // explore is the scenario of a seed: storms under load, changes in calm weather, and then recoveries that lose data.
 func (w *world) explore() {
+	if w.seed%12 == 0 && *only == "" {
+		w.fillLinks()
+		return
+	}
 	w.shrinkThresholds()
 	if w.chance(10) {
 		w.secure()

@@ -42,6 +42,8 @@ var tinyValues = map[string][]int{
 	"redis.sweep-anchors":         {1, 2},
 	"redis.swept-subtree":         {},
 	"rest.page-bytes":             {100, 1000},
+	"backup.answer-bytes":         {500, 8000},
+	"restore.transaction-bytes":   {500, 8000},
 	"restore.batch-bytes":         {2000, 30000},
 	"restore.spool-bytes":         {1000, 20000},
 	"restore.spool-page":          {1, 2000},

@@ -18,7 +18,7 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-// TestThinLinks runs only the seeds whose links have a bandwidth.
+// TestThinLinks gives the links of every seed a bandwidth.
 func TestThinLinks(t *testing.T) { search(t, "sim-links", 1, (*world).fillLinks) }
 
 // thinLinks is a healthy cluster whose links are the bottleneck.
