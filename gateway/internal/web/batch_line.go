@@ -24,10 +24,9 @@ import (
 
 const exampleLine = `{"key":"a","value":"1"}`
 
-// longestLine returns the limit for a line. JSON needs six bytes for a control character. A gateway that lacks the
-// memory for that still takes every line of an export.
+// longestLine returns the limit for a line. JSON needs six bytes for a control character.
 func longestLine(l *core.Limits) int {
-	return int(min(6*l.MaxValueBytes, max(2*l.MaxValueBytes, l.MaxBodyBytes))) + 64<<10
+	return int(6*l.MaxValueBytes) + 64<<10
 }
 
 // lineReader splits a body into lines, and skips empty ones.
