@@ -37,11 +37,6 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 	if err := n.checkCluster(ctx); err != nil {
 		return nil, err
 	}
-	if millis := req.GetTimeoutMillis(); millis > 0 { // the call's own deadline also covers the answer's way
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(millis)*time.Millisecond)
-		defer cancel()
-	}
 	n.inFlight.Add(1)
 	defer n.endOne(&n.inFlight)
 	if n.draining.Load() {
@@ -62,23 +57,12 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		return n.positions(ctx, req)
 	}
 	at := n.cfg.Clock()
-	var found store.Scanned
-	var failure error
-	if req.GetFrozen() != 0 {
-		found, failure = n.listings.Costly(ctx, func(func() error) (store.Scanned, error) { return n.frozen.Scan(partitions, req) })
-	} else {
-		r := rangeOf(ctx, req)
-		r.FirstHash, r.LastHash = req.GetFirstHash(), req.GetLastHash()
-		found, failure = n.listings.Read(ctx, partitions, r)
-	}
+	found, failure := readListing(ctx, n, partitions, req)
 	if errors.Is(failure, cold.ErrBusy) {
 		failure = kverr.Retry(kverr.Busy, time.Second, "too many listings wait for this node's disk: send fewer, or list within a hash tag")
 	}
 	if refusal, ok := errors.AsType[*kverr.Error](failure); ok {
 		return nil, kverr.ToGRPC(refusal)
-	}
-	if ctx.Err() != nil {
-		return nil, kverr.ToGRPC(ctx.Err())
 	}
 	if failure != nil {
 		resp := &kringv1.Response{}
@@ -99,6 +83,26 @@ func (n *Node) Scan(ctx context.Context, req *kringv1.ScanRequest) (*kringv1.Sca
 		resp.Committed = committed
 	}
 	return resp, nil
+}
+
+// readListing reads the keys within the request's timeout. The call's own deadline also covers the answer's way.
+func readListing(ctx context.Context, n *Node, partitions []ring.PartitionID, req *kringv1.ScanRequest) (found store.Scanned, err error) {
+	if millis := req.GetTimeoutMillis(); millis > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Duration(millis)*time.Millisecond)
+		defer cancel()
+	}
+	if req.GetFrozen() != 0 {
+		found, err = n.listings.Costly(ctx, func(func() error) (store.Scanned, error) { return n.frozen.Scan(partitions, req) })
+	} else {
+		r := rangeOf(ctx, req)
+		r.FirstHash, r.LastHash = req.GetFirstHash(), req.GetLastHash()
+		found, err = n.listings.Read(ctx, partitions, r)
+	}
+	if ctx.Err() != nil {
+		return found, kverr.As(ctx.Err())
+	}
+	return found, err
 }
 
 // mayList returns an error unless the caller may list the range of req.

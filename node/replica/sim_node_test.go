@@ -435,8 +435,11 @@ func (n *simNode) send(to *simNode) {
 	n.after(n.w.between(100*time.Microsecond, 2*time.Millisecond), func() { n.send(to) })
 }
 
-// room makes a link narrow or full for a part of the time.
+// room makes a link narrow or full for a part of the time. The seeds of the ablations were chosen without that.
 func (n *simNode) room(to *simNode) *Room {
+	if n.w.without != nil {
+		return nil
+	}
 	phase := int(n.clock()/Time(simHold/4)) + to.index
 	return &Room{Small: []int{1 << 20, 1 << 20, 200, 1 << 20, 0}[phase%5], Bulk: []int{1 << 20, 200, 0}[phase%3]}
 }

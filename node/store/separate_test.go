@@ -190,7 +190,7 @@ func TestLargeValuesAreWrittenOnce(t *testing.T) {
 	}
 	require.NoError(t, l.Flush())
 	require.NoError(t, store.Collect(l.Store))
-	require.Less(t, float64(fs.written.Load()-before), 1.1*count*size)
+	require.Less(t, float64(fs.written.Load()-before), count*(1.1*size+2048), "the log pads each write by half a page on average")
 	l.requireAll(l, 5)
 }
 
