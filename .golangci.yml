@@ -261,6 +261,7 @@ linters:
           allow:
             - github.com/kringdb/kring/gateway/internal/web/httpconn
             - github.com/kringdb/kring/gateway/internal/web/problem
+            - github.com/kringdb/kring/gateway/internal/web/jsonout
           deny:
             - {pkg: github.com/kringdb/kring/gateway/internal/web, desc: "exchange is below the handlers"}
         web-httpconn-knows-no-exchange:
@@ -268,6 +269,7 @@ linters:
           list-mode: lax
           allow:
             - github.com/kringdb/kring/gateway/internal/web/problem
+            - github.com/kringdb/kring/gateway/internal/web/jsonout
           deny:
             - {pkg: github.com/kringdb/kring/gateway/internal/web, desc: "httpconn gets what it needs through its Config"}
         redis-door-is-alone:
@@ -287,6 +289,7 @@ linters:
             - github.com/kringdb/kring/node/entry$
             - github.com/kringdb/kring/node/replica$
             - github.com/kringdb/kring/node/store$
+            - github.com/kringdb/kring/node/txn$
             - github.com/kringdb/kring/node/internal/host$
             - github.com/kringdb/kring/node/internal/cold$
             - github.com/kringdb/kring/node/internal/pacer$

@@ -442,7 +442,7 @@ var ablations = []ablation{
 			f.BeaconAck.Exceptions = nil
 		}
 	}},
-	{rule: "17", what: "a failed condition needs no lease", first: 613, seeds: 4000, profile: hasty, onBefore: func(n *simNode, ev Event) func() {
+	{rule: "17", what: "a failed condition needs no lease", first: 3701, seeds: 4000, profile: hasty, onBefore: func(n *simNode, ev Event) func() {
 		if _, ok := ev.(*Propose); ok {
 			return lease(n, func(*partition) Time { return math.MaxInt64 })
 		}

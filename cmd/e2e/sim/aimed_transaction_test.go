@@ -54,7 +54,7 @@ func (c *cluster) failOverAt(step string) {
 	}
 	followers := slices.DeleteFunc(c.holders(), func(f *server) bool { return f == s || !victim.Holds(f.id) })
 	for _, f := range followers {
-		defer f.trouble()()
+		defer f.trouble()() //nolint:gocritic // it lasts until the fault ends
 	}
 	struck, end := context.WithTimeout(context.Background(), askTimeout)
 	defer end()

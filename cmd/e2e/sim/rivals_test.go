@@ -50,7 +50,7 @@ func (c *cluster) startRivals() *rivals {
 	r.inTurn(r.raceScripts, r.raceWatches, r.raceInCollections, r.racePops)
 	r.queue = r.newQueue()
 	r.inTurn(r.queue.work)
-	r.inTurn(r.liveShortly, r.liveShortly, r.liveShortly, r.discardCollection)
+	r.inTurn(r.liveShortly, r.liveShortly, r.liveShortly, r.discardCollection) //nolint:gocritic // three turns to one
 	return r
 }
 

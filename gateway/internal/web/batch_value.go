@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"slices"
+	"unsafe"
 
 	"github.com/kringdb/kring/gateway/api"
-	"github.com/kringdb/kring/gateway/internal/redis/resp"
 )
 
 // A json.Decoder would copy the value of a line four times. json.Unmarshal copies nothing, but cannot refuse unknown
@@ -42,7 +42,7 @@ func cutValue(text []byte) (rest []byte, restore func(*api.BatchLine)) {
 	case len(found.Value) > len(found.Base64):
 		return without(found.Value), func(l *api.BatchLine) { l.Value = json.RawMessage(found.Value) }
 	case bytes.HasPrefix(found.Base64, []byte(`"`)) && !bytes.Contains(found.Base64, []byte(`\`)):
-		encoded := resp.Text(found.Base64[1 : len(found.Base64)-1])
+		encoded := unsafe.String(&found.Base64[1], len(found.Base64)-2) // the line never changes
 		return without(found.Base64), func(l *api.BatchLine) { l.ValueBase64 = &encoded }
 	}
 	return text, func(*api.BatchLine) {}

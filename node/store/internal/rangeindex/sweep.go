@@ -85,7 +85,7 @@ func (x *Index) sweep(s Sweeper, a allowance, whole leaf, partitions []ring.Part
 	}
 	err = x.end(whole.Range, func(early []entry) []*leaf {
 		slices.SortFunc(early, compareEntries)
-		return packRuns(whole, append(runs, encode("", early)))
+		return packRuns(whole, slices.Concat(runs, [][]byte{encode("", early)}))
 	}, err)
 	x.mu.Lock()
 	defer x.mu.Unlock()
