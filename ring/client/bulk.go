@@ -17,6 +17,10 @@ import (
 // Bulk data has its own connection to each node, so that small requests do not wait in its sockets. All those
 // connections share the client's link, so one window for each direction admits the transfers to all nodes.
 
+// uncountedReads bounds the large reads of several keys that are in flight. A gateway counts their memory only when
+// they have arrived, so a fast link must not admit more.
+const uncountedReads = 12
+
 // links has these windows.
 type links struct{ up, down *admission.Link }
 
@@ -62,6 +66,9 @@ func (n *node) doLarge(ctx context.Context, q *call, w *waiter, bytes int) *kver
 	link := n.links.up
 	if q.returnsValues() {
 		link = n.links.down
+		if len(q.parts) > 0 {
+			r.Cost = max(bytes, link.Limit()/uncountedReads)
+		}
 	}
 	return n.carry(ctx, link, r, func() int {
 		n.do(ctx, w, true)
