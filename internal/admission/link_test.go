@@ -60,3 +60,35 @@ func TestStalledTransferKeepsNoOtherOut(t *testing.T) {
 		assert.Zero(t, link.window.InFlight())
 	})
 }
+
+// TestFullLinkCompletesWholeRequests begins more requests of two steps than the link can carry within their timeout.
+func TestFullLinkCompletesWholeRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link, wire := NewLink(), make(chan struct{}, 1)
+		var meter flow.Meter
+		var callers sync.WaitGroup
+		var carried, complete atomic.Int64
+		for range 100 {
+			began := <-time.After(time.Millisecond)
+			r := Request{Cost: 1 << 20, Began: began, Deadline: began.Add(5 * time.Second)}
+			step := func() bool {
+				return link.Carry(t.Context(), r, &meter, func() int {
+					wire <- struct{}{}
+					<-time.After(100 * time.Millisecond)
+					meter.Received.Add(1 << 20)
+					<-wire
+					carried.Add(1)
+					return r.Cost
+				}) == nil
+			}
+			callers.Go(func() {
+				if first := step(); first && step() {
+					complete.Add(1)
+				}
+			})
+		}
+		callers.Wait()
+		assert.Greater(t, 3*complete.Load(), carried.Load())
+		<-time.After(time.Minute) // the queue's timer ends
+	})
+}

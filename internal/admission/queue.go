@@ -20,6 +20,9 @@ type Request struct {
 	Gone func() bool
 	// Resumes puts the request before the others of its client, because its work has begun.
 	Resumes bool
+	// Began is set for a step of a larger request. The step passes the client's requests that began later. Otherwise,
+	// an overloaded queue would serve the first steps of all requests, and complete none.
+	Began time.Time
 	// Steady says that the queue's past pace predicts its future. The request is then refused as soon as that pace
 	// shows that its turn would come too late.
 	Steady bool
@@ -205,9 +208,22 @@ func (q *queues) enqueue(ctx context.Context, now time.Duration, c *client, r Re
 	if r.Resumes {
 		c.waiters.MoveToFront(w.element)
 	}
+	for e := w.element.Prev(); e != nil && q.began(e.Value.(*waiter)) > q.began(w) && !r.Began.IsZero(); e = w.element.Prev() {
+		c.waiters.MoveBefore(w.element, e)
+	}
 	q.waiting.Add(1)
 	q.activate(c)
 	return w
+}
+
+func (q *queues) began(w *waiter) time.Duration {
+	switch {
+	case w.Resumes:
+		return math.MinInt64
+	case w.Began.IsZero():
+		return w.arrived
+	}
+	return w.Began.Sub(q.start)
 }
 
 func (q *queues) activate(c *client) {

@@ -73,6 +73,7 @@ type acrossRead struct {
 	call   *call
 	shares []share
 	slot   sharedSlot
+	began  time.Time
 	size   atomic.Int64 // of the values that the present try has read
 }
 
@@ -86,8 +87,9 @@ func (c *Client) readAcross(ctx context.Context, q *call, retries bool) ([]OpRes
 	defer r.slot.leave()
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	reservation, confirmed, began := q.reservation, len(r.shares), time.Now()
-	for try := 0; try < minTries || try < maxTries && time.Since(began) < triesFor; try++ {
+	r.began = time.Now()
+	reservation, confirmed := q.reservation, len(r.shares)
+	for try := 0; try < minTries || try < maxTries && time.Since(r.began) < triesFor; try++ {
 		switch failed, err := r.read(ctx, confirmed, reservation); {
 		case kverr.CodeOf(err) == kverr.PreconditionFailed:
 			return mergeShares(len(q.parts), r.shares[failed:failed+1]), err
@@ -127,6 +129,7 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 func (r *acrossRead) round(parts []*kringv1.Request_Part, reservation Reservation) *call {
 	return &call{
 		op: r.call.op, key: parts[0].GetKey(), parts: parts, reservation: reservation, reserved: r.call.reservation != 0, slot: &r.slot,
+		began:   r.began,
 		guarded: r.call.guarded && (reservation != 0 || parts[0].GetOp() != kringv1.Op_OP_GET), // the second round needs absences
 	}
 }

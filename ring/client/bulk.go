@@ -58,7 +58,7 @@ func (n *node) carry(ctx context.Context, link *admission.Link, r admission.Requ
 
 // doLarge sends w on the stream for large values. bytes is the size to expect of it or of its answer.
 func (n *node) doLarge(ctx context.Context, q *call, w *waiter, bytes int) *kverr.Error {
-	r := admission.Request{Cost: bytes, Deadline: w.deadline, Resumes: w.reserved}
+	r := admission.Request{Cost: bytes, Deadline: w.deadline, Resumes: w.reserved, Began: q.began}
 	if w.request.Near { // its deadline moves up to this limit while the node's data arrives
 		r.Deadline = w.progress.Limit
 		w.progress.Begin(&n.bulk.meter.Received)

@@ -37,6 +37,7 @@ type call struct {
 	guarded         bool                    // see Guarded
 	readLimit       int                     // of the values that a transaction reads; 0: MaxAtomicBytes
 	slot            *sharedSlot             // of the read that this call is a part of; nil: none
+	began           time.Time               // of that read
 	fence           uint64                  // of a write into a standby; 0: none
 
 	// State of the attempts.
