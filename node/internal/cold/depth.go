@@ -14,6 +14,8 @@ const (
 	samples = 8
 	// If no operation has run alone for drainEvery, the queue lets the device drain, for at most drainFor.
 	drainEvery, drainFor = time.Second, 100 * time.Millisecond
+	// period is longer than the bursts that an idle volume saves up.
+	period = 200 * time.Millisecond
 )
 
 // depth finds how many slots the device serves without a long queue of its own. By Little's law, the load divided by
@@ -29,6 +31,11 @@ type depth struct {
 
 	count, load int     // sums since the last change
 	lateness    float64 // sum of the times, each divided by the allowed time
+
+	ceiling float64       // the depth for the throughput of the last periods
+	began   time.Time     // of this period
+	served  time.Duration // in this period: the slots of each operation, times the time for which it may hold them
+	late    bool          // in this period, the device has had a long queue
 }
 
 func (d *depth) set(slots float64) {
@@ -52,7 +59,24 @@ func (d *depth) limit(now time.Time) int {
 
 func (d *depth) noteDrained(now time.Time) { d.drained, d.draining = now, time.Time{} }
 
-func (d *depth) note(o *operation, took time.Duration) {
+// sustain limits the depth by the throughput of whole periods. Within a burst, any load has a short latency, and the
+// next such load would queue in the device.
+func (d *depth) sustain(now time.Time, o *operation, mayHold time.Duration) {
+	if o.started.Sub(d.began) > 2*period { // a pause says nothing about the device
+		d.began, d.served = o.started, 0
+	}
+	d.served += time.Duration(o.slots()) * mayHold
+	if lasted := now.Sub(d.began); lasted >= period {
+		if d.late { // otherwise, the node may just have had little to do
+			d.ceiling /= 2
+		}
+		d.ceiling = max(float64(d.served)/float64(lasted)+1, d.ceiling) // one slot is for the log
+		d.began, d.served, d.late = now, 0, false
+		d.set(min(d.exact, d.ceiling))
+	}
+}
+
+func (d *depth) note(now time.Time, o *operation, took time.Duration) {
 	alone := &d.alone[min(o.slots()-1, 1)]
 	if o.write {
 		alone = &d.alone[2]
@@ -67,15 +91,20 @@ func (d *depth) note(o *operation, took time.Duration) {
 	case o.alone: // one pause of the device or the process must not allow a long queue
 		*alone += (min(took, allowed(*alone)) - *alone) / samples
 	}
+	if o.alone {
+		d.noteDrained(now)
+	}
+	d.sustain(now, o, allowed(*alone)+now.Sub(o.started)-took) // it has also waited for a processor
 	d.count, d.load, d.lateness = d.count+1, d.load+o.load, d.lateness+float64(took)/float64(allowed(*alone))
 	if d.count < samples {
 		return
 	}
-	// The depth falls at once. It grows in steps, because an idle volume saves up a burst.
+	// The depth falls at once, and grows in steps.
 	if fitting := float64(d.load) / d.lateness; d.lateness > samples {
 		d.set(min(fitting, d.exact))
+		d.late = true
 	} else if fitting > d.exact {
-		d.set(min(fitting, d.exact*1.25))
+		d.set(min(fitting, d.exact*1.25, d.ceiling))
 	}
 	d.count, d.load, d.lateness = 0, 0, 0
 }

@@ -25,6 +25,7 @@ type operation struct {
 	bytes int
 
 	admitted chan struct{}
+	started  time.Time
 	load     int  // the slots in use at its start, with its own
 	alone    bool // the device's queue was as short as it gets
 }
@@ -52,6 +53,7 @@ type queue struct {
 	owed    int // slots that requests get before the next background operation
 	use     Use
 	changed time.Time
+	crowded time.Time // the last start of an operation that was not alone
 }
 
 // enter waits until the device may get o. The caller must then call leave.
@@ -81,7 +83,8 @@ func (q *queue) leave(o *operation, took time.Duration) {
 		q.use.Operations += uint64(max((o.bytes+PieceBytes-1)/PieceBytes, 1))
 		q.use.Bytes += uint64(o.bytes)
 		if o.class != ofLog {
-			q.depth.note(o, took)
+			o.alone = o.alone && q.crowded.Before(o.started) // a later one may have reached the device first
+			q.depth.note(q.changed, o, took)
 		}
 	}
 	q.dispatch()
@@ -114,8 +117,8 @@ func (q *queue) dispatch() {
 		}
 		others := q.running[ofRequests] + q.running[ofBackground]
 		o.alone = others == 0 || others == 1 && limit == 1
-		if o.alone {
-			q.depth.noteDrained(q.changed)
+		if !o.alone {
+			q.crowded = q.changed
 		}
 		q.start(o)
 		close(o.admitted)
@@ -125,7 +128,7 @@ func (q *queue) dispatch() {
 func (q *queue) start(o *operation) {
 	q.running[o.class]++
 	q.load += o.slots()
-	o.load = q.load
+	o.load, o.started = q.load, q.changed
 }
 
 // advance counts the time since the last change.

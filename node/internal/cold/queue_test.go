@@ -102,6 +102,51 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 	}
 }
 
+func TestBurstsDeepenOnlyTheQueueOfADiskWithoutLimits(t *testing.T) {
+	depthAfterBursts := func(operations int) (depth int) {
+		synctest.Test(t, func(*testing.T) {
+			r := &rig{Disk: New(pacer.New())}
+			r.load(volume.Limits{Operations: operations, Latency: 2 * time.Millisecond}, 16, 4096, 0)
+			for range 30 {
+				<-time.After(100 * time.Millisecond)
+				var burst sync.WaitGroup
+				for range 20 {
+					burst.Go(func() {
+						o := &operation{class: ofRequests, bytes: 4096}
+						r.queue.enter(o)
+						r.volume.Read(o.bytes)
+						r.queue.leave(o, time.Since(o.started))
+					})
+				}
+				burst.Wait()
+			}
+			depth = r.Depth()
+		})
+		return depth
+	}
+	assert.Less(t, depthAfterBursts(500), 10)
+	assert.Equal(t, mostDepth, depthAfterBursts(0))
+}
+
+func TestAnOvertakenReadDoesNotCountAsAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := &New(pacer.New()).queue
+		read := func(count int) { // the device serves the last read first
+			reads := slices.Repeat([]operation{{class: ofRequests}}, count)
+			for i := range reads {
+				q.enter(&reads[i])
+			}
+			for i := range slices.Backward(reads) {
+				<-time.After(time.Millisecond)
+				q.leave(&reads[i], time.Since(reads[i].started))
+			}
+		}
+		read(1)
+		read(5)
+		require.Equal(t, time.Millisecond, q.depth.alone[0])
+	})
+}
+
 func TestAStuckOperationBlocksNoOtherClass(t *testing.T) {
 	for stuck := range classes {
 		synctest.Test(t, func(t *testing.T) {
