@@ -168,7 +168,7 @@ func (l *link) connect(ctx context.Context) error {
 	}
 	sender := &frameSender{link: l, stream: stream, pace: budget.Link{Budget: l.node.budget}}
 	if hello.GetReceipts() {
-		sender.window = transit.NewSender(l.node.engine.now(), time.Since(began))
+		sender.window = transit.NewSender(l.node.engine.now(), time.Since(began), l.loss.capacity)
 	}
 	l.up(hello.GetBootCount(), cancel, sender.window)
 	defer l.down()

@@ -6,8 +6,10 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kringdb/kring/internal/flow"
+	"github.com/kringdb/kring/internal/socket"
 	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/ring"
 )
@@ -27,6 +29,13 @@ func (m *lossMeter) dial(ctx context.Context, address string) (net.Conn, error) 
 	defer m.mu.Unlock()
 	m.conn, m.sent, m.lost = conn, 0, 0
 	return conn, err
+}
+
+// capacity is socket.Capacity of the newest connection.
+func (m *lossMeter) capacity(span time.Duration) int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return socket.Capacity(socket.Of(m.conn), span)
 }
 
 // take returns the lost segments since the last call, per million that were sent. The result is at least 1; 0: not known.

@@ -65,3 +65,10 @@ func (w *Window) Delivered(now time.Duration, left Mark, bytes int) {
 		w.measured, w.expires = measured, now+memory+w.Span
 	}
 }
+
+// Raise lifts the limit to one that was measured in another way.
+func (w *Window) Raise(now time.Duration, limit int) {
+	if limit > w.Limit(now) {
+		w.measured, w.expires = limit-w.Least, now+memory+w.Span
+	}
+}

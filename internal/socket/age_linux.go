@@ -12,6 +12,16 @@ func Age(socket *net.TCPConn) time.Duration {
 	return time.Duration(info(socket).Last_data_recv) * time.Millisecond
 }
 
+// Capacity returns how many bytes TCP expects to deliver within span. It is 0 if that is not known, or if data already
+// waits for the link. Kernels acknowledge data without their processes, so a busy peer does not lower it.
+func Capacity(socket *net.TCPConn, span time.Duration) int64 {
+	i := info(socket)
+	if i.Rtt == 0 || i.Notsent_bytes > 0 {
+		return 0
+	}
+	return int64(i.Snd_cwnd) * int64(i.Snd_mss) * span.Microseconds() / int64(i.Rtt)
+}
+
 // quiet is Quiet for a reader that has dealt with so many bytes.
 func quiet(socket *net.TCPConn, done uint64) time.Duration {
 	i := info(socket)

@@ -11,4 +11,7 @@ import (
 // Age returns 0: only Linux says how long ago the last data has arrived.
 func Age(*net.TCPConn) time.Duration { return 0 }
 
+// Capacity returns 0: only Linux says what TCP expects to deliver.
+func Capacity(*net.TCPConn, time.Duration) int64 { return 0 }
+
 func quiet(*net.TCPConn, uint64) time.Duration { return math.MaxInt64 }

@@ -22,6 +22,8 @@ const (
 	leastSmall = 32 << 10
 	// longestPiece bounds a piece and a whole append, so that a link that suddenly slows down still shows progress.
 	longestPiece = 384 << 10
+	// mostExpected bounds a window that rests on TCP's estimate, because TCP may end at a proxy before a thin link.
+	mostExpected = 1 << 20
 	// An idle link measures its round trip every probeEvery. A full one empties its queue for that after drainAfter.
 	probeEvery = 2 * time.Second
 	drainAfter = 10 * time.Second
@@ -49,6 +51,8 @@ const small, bulk = 0, 1
 
 // Sender is the state of one stream. It is safe for concurrent use.
 type Sender struct {
+	capacity func(time.Duration) int64
+
 	mu         sync.Mutex
 	lanes      [2]lane
 	frames     uint64       // sent
@@ -61,9 +65,9 @@ type Sender struct {
 	confirmed  replica.Time // when the last receipt came
 }
 
-// NewSender returns the state of a new stream.
-func NewSender(now replica.Time, roundTrip time.Duration) *Sender {
-	s := new(Sender)
+// NewSender returns the state of a new stream. capacity returns the bytes that TCP expects to deliver in a time, or 0.
+func NewSender(now replica.Time, roundTrip time.Duration, capacity func(time.Duration) int64) *Sender {
+	s := &Sender{capacity: capacity}
 	s.lanes[small].Least, s.lanes[bulk].Least = leastSmall, 2*step
 	s.setRoundTrip(time.Duration(now), roundTrip)
 	return s
@@ -141,12 +145,18 @@ func (s *Sender) Confirm(at replica.Time, frames uint64) {
 	now, n := time.Duration(at), 0
 	for ; n < len(s.pending) && s.pending[n].through <= frames; n++ {
 		b := &s.pending[n]
-		if took := now - b.marks[small].At; b.probe || horizon+2*took <= s.lanes[small].Span {
+		took := now - b.marks[small].At
+		if b.probe || horizon+2*took <= s.lanes[small].Span {
 			s.setRoundTrip(now, took)
+		}
+		expected := 0
+		if took > horizon/2 { // a busy processor delays receipts too, and a smaller window would not help
+			expected = int(min(s.capacity(horizon/2), mostExpected))
 		}
 		for i := range s.lanes {
 			s.lanes[i].Release(b.bytes[i])
 			s.lanes[i].Delivered(now, b.marks[i], b.bytes[i])
+			s.lanes[i].Raise(now, expected)
 		}
 	}
 	s.pending = slices.Delete(s.pending, 0, n)

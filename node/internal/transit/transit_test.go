@@ -36,11 +36,32 @@ func saturate(s *Sender, rate float64, roundTrip time.Duration) (used float64, q
 	return used, queue
 }
 
+func carries(rate float64) func(time.Duration) int64 {
+	return func(span time.Duration) int64 { return int64(rate * span.Seconds()) }
+}
+
+func TestLateReceiptsShrinkOnlyTheWindowOfAThinLink(t *testing.T) {
+	roundTripsForAValue := func(rate float64) (trips int) {
+		s, now := NewSender(0, time.Millisecond, carries(rate)), replica.Time(1)
+		for left := 1 << 20; left > 0; trips++ {
+			for _, bytes, _ := s.Room(now); bytes > 0; _, bytes, _ = s.Room(now) {
+				s.Send(now, Frame{Bulk: bytes, Collected: now})
+				left -= bytes
+			}
+			now += replica.Time(2 * horizon)
+			s.Confirm(now, s.frames)
+		}
+		return trips
+	}
+	assert.Equal(t, 2, roundTripsForAValue(1e9))
+	assert.Greater(t, roundTripsForAValue(100e3), 30)
+}
+
 func TestSenderFillsEachLinkWithAShortQueue(t *testing.T) {
 	for _, rate := range []float64{250e3, 2.5e6, 125e6} {
 		for _, roundTrip := range []time.Duration{200 * time.Microsecond, 20 * time.Millisecond, 150 * time.Millisecond} {
 			for _, atFirst := range []time.Duration{roundTrip, 0, time.Second} { // the path may have changed
-				used, queue := saturate(NewSender(0, atFirst), rate, roundTrip)
+				used, queue := saturate(NewSender(0, atFirst, carries(rate)), rate, roundTrip)
 				assert.Greater(t, used, 0.85, "%v %v %v", rate, roundTrip, atFirst)
 				assert.Less(t, queue, 2*horizon+3*roundTrip+time.Duration(5*step/rate*1e9), "%v %v %v", rate, roundTrip, atFirst)
 			}
@@ -49,7 +70,7 @@ func TestSenderFillsEachLinkWithAShortQueue(t *testing.T) {
 }
 
 func TestProgressEndsWithTheReceipt(t *testing.T) {
-	s := NewSender(0, time.Millisecond)
+	s := NewSender(0, time.Millisecond, carries(0))
 	require.False(t, s.Send(5, Frame{Small: 100, Collected: 5}), "small frames share a receipt")
 	require.True(t, s.Send(6, Frame{Bulk: step, Collected: 6}))
 	for frames, want := range []replica.Time{5, 5, 0} {
