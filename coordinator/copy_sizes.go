@@ -176,7 +176,11 @@ func (s *copySizes) refresh(ctx context.Context, othersOpen bool) {
 	if othersOpen && s.younger(surveyRecent, now) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	wait := surveyTimeout
+	if deadline, ok := ctx.Deadline(); ok { // the operation must still be planned and answered
+		wait = min(wait, deadline.Sub(now)*2/3)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	survey := s.begin(0, now)
 	for changed := s.awaited(survey, now); changed != nil; changed = s.awaited(survey, now) {

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -50,6 +51,13 @@ func TestSurveyOfCopySizes(t *testing.T) {
 		before := s.survey
 		s.refresh(t.Context(), true)
 		require.Greater(t, s.survey, before, "an old survey is not shared")
+
+		beat("n1", &kringv1.CopySizes{})
+		call, cancel := context.WithTimeout(t.Context(), surveyTimeout)
+		defer cancel()
+		begun = time.Now()
+		s.refresh(call, false)
+		require.Equal(t, surveyTimeout*2/3, time.Since(begun), "a late node leaves time for the answer")
 	})
 }
 
