@@ -43,6 +43,7 @@ func (r *round) cliBackups() {
 	_, values := r.fill("kept/", 4)
 	c := r.dial()
 	defer c.Close()
+	r.until("the queue exists", func() bool { return c.do("exists", queuePrefix+"pushed") == "1" })
 	r.fillTrees(c)
 	r.contains(r.cli("backup", dir), "is complete")
 	c.expect("del @trees/l @trees/x => 2", "hset @trees/h newer 1 => 1")
@@ -50,11 +51,8 @@ func (r *round) cliBackups() {
 	c.expect("hlen @trees/h => 1001")
 	r.cli("restore", dir, "--prefix", r.prefix+"trees/h", "--overwrite")
 	r.requireTrees(c, r.prefix+"trees/")
-	r.until("the queue exists", func() bool { return c.do("exists", queuePrefix+"pushed") == "1" })
-	if r.number > 0 { // the queue may be newer than the first backup
-		r.cli("restore", dir, "--prefix", queuePrefix, "--to-prefix", r.prefix+"queue/")
-		r.checkQueue(r.prefix + "queue/")
-	}
+	r.cli("restore", dir, "--prefix", queuePrefix, "--to-prefix", r.prefix+"queue/")
+	r.checkQueue(r.prefix + "queue/")
 	r.call(204, "DELETE", r.path("kept/00"), "")
 	r.cli("restore", dir, "--prefix", r.prefix+"kept/", "--merge")
 	r.equal(values[0], r.call(200, "GET", r.path("kept/00"), "").body)
