@@ -125,13 +125,10 @@ func TestFlushByTimer(t *testing.T) {
 	options := storetest.Small()
 	options.FlushEvery = time.Millisecond
 	created := make(chan struct{}, 100)
-	options.FS = errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if path.Ext(op.Path) == ".sst" && op.Kind == errorfs.OpCreate {
-			tables.Add(1)
-			created <- struct{}{}
-		}
-		return nil
-	}))
+	options.FS = flushWatcher{vfs.NewMem(), func() {
+		tables.Add(1)
+		created <- struct{}{}
+	}}
 	s, err := store.New("node", options)
 	require.NoError(t, err)
 	h := storetest.NewHandle(t, s)
@@ -146,6 +143,19 @@ func TestFlushByTimer(t *testing.T) {
 	require.NoError(t, h.Flush())
 	require.Equal(t, after, tables.Load(), "nothing changed, so nothing is written")
 	require.NoError(t, h.Close())
+}
+
+// flushWatcher reports the tables of flushes. Compactions create theirs at any time.
+type flushWatcher struct {
+	vfs.FS
+	created func()
+}
+
+func (w flushWatcher) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if path.Ext(name) == ".sst" && category == "pebble-memtable-flush" {
+		w.created()
+	}
+	return w.FS.Create(name, category)
 }
 
 // TestWaitingPartition leaves entries of one partition uncommitted, while another writes many times as much as the log
