@@ -79,6 +79,9 @@ func (c *cluster) awaitCleanUp() {
 			return err
 		})
 	}
+	if c.snapshotTakes > 0 { // under a low rate limit, a backup with tiny pages keeps its requests open for many minutes
+		c.limit(64<<20, 8)
+	}
 	c.awaitFreeBudgets()
 }
 
