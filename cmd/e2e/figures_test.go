@@ -48,6 +48,7 @@ func TestFigures(t *testing.T) {
 		{"Return", figureReturn},
 		{"Growth", figureGrowth},
 		{"GrowthPicture", figureGrowthPicture},
+		{"GrowthOverload", figureGrowthOverload},
 		{"Guard", figureGuard},
 		{"MoveCost", figureMoveCost},
 		{"Join", figureJoin},

@@ -72,6 +72,12 @@ func figureGrowthPicture(t *testing.T) {
 	}
 }
 
+// figureGrowthOverload grows an overloaded cluster with the default number of partitions.
+func figureGrowthOverload(t *testing.T) {
+	r := growth{3, 6, 1024}.measure(t, 1.3)
+	sheet.New("growth-overload", growthColumns...).Row(t, r.row("3 to 6", "130%")...)
+}
+
 var growthColumns = []string{"nodes", "load", "took", "served a second: before, during, after", "p99 in ms: before, during, after", "failed"}
 
 func (r *grown) row(nodes, load string) []string {
