@@ -78,7 +78,6 @@ const stallAfter = 30 * time.Second
 // inBubble runs f on virtual time, and then ends the process with f's exit code. A bubble cannot end in another way, because
 // crashed members leave goroutines behind. Pools of channels belong to one bubble, so a process cannot run a second one.
 func inBubble(t *testing.T, f func() (code int)) {
-	letTimePassAtMutexes(t)
 	confine(t)
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGUSR2) // starts the goroutines of package signal outside the bubble
 	if *profile != "" {
@@ -93,13 +92,16 @@ func inBubble(t *testing.T, f func() (code int)) {
 		pprof.StopCPUProfile()
 		os.Exit(code) // writes the coverage data
 	}()
-	synctest.Test(t, func(*testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		<-time.After(time.Until(today)) // a bubble begins in the year 2000, and real files have real dates
 		go func() {
 			for range time.Tick(time.Second) {
 				seconds.Add(1)
 			}
 		}()
+		// Without the ticker, a wait for a mutex that is held outside the bubble would count as a deadlock.
+		synctest.Wait()
+		letTimePassAtMutexes(t)
 		ended <- f()
 		<-time.After(time.Hour)
 	})
