@@ -228,15 +228,6 @@ func playOnHealthyCluster(t *testing.T, nodes func(*round)) *allCalls {
 	return a
 }
 
-// TestAllCallsBriefly is the run of make test. Of the operations on nodes, which take a minute, it has only a join.
-func TestAllCallsBriefly(t *testing.T) {
-	playOnHealthyCluster(t, func(r *round) {
-		if r.number == 0 {
-			r.join()
-		}
-	})
-}
-
 // TestAllCalls also checks that no call is missing. KRING_E2E_LOAD=15m gives a long run.
 func TestAllCalls(t *testing.T) {
 	a := playOnHealthyCluster(t, (*round).changeNodes)
