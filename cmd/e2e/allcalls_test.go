@@ -205,15 +205,15 @@ func (a *allCalls) requireNoPages(t *testing.T) {
 var lateInRedis = regexp.MustCompile(`^-(UNAVAILABLE|UNCERTAIN) .*(deadline|allow more time|spent their time)`)
 
 // playOnHealthyCluster runs all scenes. The calls take turns between a gateway with TLS and one without.
-// nodes is the scene that changes the members.
-func playOnHealthyCluster(t *testing.T, nodes func(*round)) *allCalls {
+func playOnHealthyCluster(t *testing.T) *allCalls {
 	t.Helper()
 	skipIfShort(t)
 	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	a, played := newAllCalls(t, f), maps.Clone(scenes)
 	played["cli/backups"] = (*round).cliBackups // the soak has too much data for this scene, and backups of its own
 	played["cli/stream"] = (*round).cliStream
-	played["operator/nodes"], played["operator/looks"], played["operator/settings"] = nodes, (*round).lookAtCluster, (*round).changeSettings
+	played["operator/nodes"] = (*round).changeNodes
+	played["operator/looks"], played["operator/settings"] = (*round).lookAtCluster, (*round).changeSettings
 	// Redis's port has a fixed timeout of under 3 s, which a slow machine can miss beside all other scenes. A scene may do that once.
 	var firstLate sync.Map
 	excused := func(f finding) bool {
@@ -230,7 +230,7 @@ func playOnHealthyCluster(t *testing.T, nodes func(*round)) *allCalls {
 
 // TestAllCalls also checks that no call is missing. KRING_E2E_LOAD=15m gives a long run.
 func TestAllCalls(t *testing.T) {
-	a := playOnHealthyCluster(t, (*round).changeNodes)
+	a := playOnHealthyCluster(t)
 	if t.Failed() {
 		return
 	}
