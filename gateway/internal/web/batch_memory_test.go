@@ -69,3 +69,22 @@ func TestALongLineIsParsedLikeAShortOne(t *testing.T) {
 	require.NoError(t, err)
 	require.Same(t, &long[len(long)-3], &op.value[longLine-1], "the value is not copied")
 }
+
+func TestASpanIsFoundByItsAddress(t *testing.T) {
+	text := []byte(`["a","a"]`)
+	rest, ok := jsonSpan(text[5:8:8]).cutFrom(text) // Go 1.27 limits the capacity
+	require.True(t, ok)
+	require.Equal(t, `["a",null]`, string(rest))
+	_, ok = jsonSpan(`"a"`).cutFrom(text)
+	require.False(t, ok)
+}
+
+// Package json does not promise that the text for UnmarshalText stays valid.
+func TestAnEscapedValueSurvivesTheNextLine(t *testing.T) {
+	limits, r := core.DefaultConfig().Limits, &http.Request{}
+	first, err := parseLine([]byte(`{"key":"k","value":"a\n"}`), r, &limits)
+	require.NoError(t, err)
+	_, err = parseLine([]byte(`{"key":"k","value":"b\t"}`), r, &limits)
+	require.NoError(t, err)
+	require.Equal(t, "a\n", string(first.value))
+}

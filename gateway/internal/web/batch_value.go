@@ -19,6 +19,16 @@ type jsonSpan []byte
 
 func (s *jsonSpan) UnmarshalJSON(text []byte) error { *s = text; return nil }
 
+// cutFrom returns text with null in place of s. It returns false if s is a copy, which package json is free to pass.
+func (s jsonSpan) cutFrom(text []byte) (rest []byte, ok bool) {
+	for at := range len(text) - len(s) + 1 {
+		if &text[at] == &s[0] {
+			return slices.Concat(text[:at], []byte("null"), text[at+len(s):]), true
+		}
+	}
+	return nil, false
+}
+
 // unquoted is the content of a JSON string. It may share memory with the input of json.Unmarshal.
 type unquoted []byte
 
@@ -33,17 +43,17 @@ func cutValue(text []byte) (rest []byte, restore func(*api.BatchLine)) {
 		Value  jsonSpan `json:"value"`
 		Base64 jsonSpan `json:"value_base64"`
 	}
-	without := func(s jsonSpan) []byte {
-		at := cap(text) - cap(s)
-		return slices.Concat(text[:at], []byte("null"), text[at+len(s):])
-	}
 	switch err := json.Unmarshal(text, &found); {
 	case err != nil: // the Decoder explains it
 	case len(found.Value) > len(found.Base64):
-		return without(found.Value), func(l *api.BatchLine) { l.Value = json.RawMessage(found.Value) }
+		if rest, ok := found.Value.cutFrom(text); ok {
+			return rest, func(l *api.BatchLine) { l.Value = json.RawMessage(found.Value) }
+		}
 	case bytes.HasPrefix(found.Base64, []byte(`"`)) && !bytes.Contains(found.Base64, []byte(`\`)):
-		encoded := unsafe.String(&found.Base64[1], len(found.Base64)-2) // the line never changes
-		return without(found.Base64), func(l *api.BatchLine) { l.ValueBase64 = &encoded }
+		if rest, ok := found.Base64.cutFrom(text); ok {
+			encoded := unsafe.String(&found.Base64[1], len(found.Base64)-2) // the line never changes
+			return rest, func(l *api.BatchLine) { l.ValueBase64 = &encoded }
+		}
 	}
 	return text, func(*api.BatchLine) {}
 }
