@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -168,15 +169,20 @@ func listTogether(t *testing.T, older bool) {
 		require.NoError(t, r.Err)
 	}
 	var callers sync.WaitGroup
+	budget := admission.NewBudget(1 << 20)
 	for user := range users {
 		callers.Go(func() {
-			prefix := fmt.Sprintf("user/%02d", user)
-			got, err := list(t.Context(), cl, client.Range{Prefix: []byte(prefix)})
+			ctx, prefix, atGateway := t.Context(), fmt.Sprintf("user/%02d", user), user%2 == 0
+			if atGateway {
+				ctx = admission.WithReadAhead(ctx, budget)
+			}
+			got, err := list(ctx, cl, client.Range{Prefix: []byte(prefix), Values: atGateway})
 			assert.NoError(t, err)
 			assert.Equal(t, with(all, prefix), got)
 		})
 	}
 	callers.Wait()
+	require.Zero(t, budget.Used())
 	if !older {
 		require.Less(t, requests.Load(), int64(users))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
@@ -346,8 +347,7 @@ func (s *scan) place() (failure *kverr.Error) {
 	if len(s.loose) == len(t.Partitions) {
 		all := s.client.routesOfAll(t)
 		routes = all.routes
-		exports := s.values && s.ahead != nil && s.memory.budget != nil // it would keep the answers to a whole group
-		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil && !exports {
+		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil {
 			s.queue = &all.queue
 		}
 	} else {
@@ -397,10 +397,14 @@ func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []scanPart, alone []int) {
 	var group *scanGroup
 	var index int
+	exports := s.values && s.ahead != nil && s.memory.budget != nil // it may keep its answers for long
 	if s.queue != nil {
 		listings := make([]*kringv1.ScanRequest_Listing, len(sources))
 		for i, src := range sources {
 			listings[i] = s.listing(s.last, s.nextLimit(src))
+		}
+		if exports {
+			defer s.memory.add(-s.memory.holdAll(listings))
 		}
 		group, index = s.queue.join(sources, listings)
 		s.queue = nil
@@ -415,6 +419,9 @@ func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []sc
 		if !r.await(ctx, group) {
 			parts[i].err = contextError(ctx)
 		} else if resp := r.answer(index); resp != nil {
+			if exports {
+				resp = proto.CloneOf(resp) // the answers to a group share one buffer
+			}
 			parts[i] = s.partOf(src, resp)
 		} else if r.err != nil {
 			parts[i].err = r.err

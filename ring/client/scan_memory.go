@@ -51,6 +51,14 @@ func (m *scanMemory) hold(size int) int {
 	return bytes
 }
 
+// holdAll is hold for the largest answers to some listings.
+func (m *scanMemory) holdAll(listings []*kringv1.ScanRequest_Listing) (bytes int) {
+	for _, l := range listings {
+		bytes += m.hold(int(l.MaxBytes))
+	}
+	return bytes
+}
+
 // limit lowers the size of a listing's answer to what the budget can spare.
 func (m *scanMemory) limit(l *kringv1.ScanRequest_Listing) *kringv1.ScanRequest_Listing {
 	if m.budget != nil {
