@@ -11,7 +11,7 @@ Build and run
 Test
   test              most tests, in about 4 minutes
   test-all          the remaining tests
-  race              the concurrent packages under the race detector; needs a C compiler
+  race              the concurrent packages under the race detector, in about 40 minutes; needs a C compiler
   lint              linters, generated code, and compatibility with the releases; needs npm
   test-clients      third-party clients; needs npm, python3-requests, ccache, OpenTofu and nginx
   test-deploy       the chart, the manifests and the alerts, without a cluster
