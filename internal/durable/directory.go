@@ -24,6 +24,14 @@ func MkdirAll(dir string) error {
 	return syncDirectory(parent)
 }
 
+// RemoveAll removes a directory with its contents, so that it does not return after a crash.
+func RemoveAll(dir string) error {
+	if err := os.RemoveAll(dir); err != nil {
+		return err
+	}
+	return syncDirectory(filepath.Dir(filepath.Clean(dir)))
+}
+
 // syncDirectory accepts a file system that cannot sync directories, such as some SMB and FUSE mounts.
 func syncDirectory(dir string) error {
 	f, err := os.Open(dir)

@@ -135,7 +135,7 @@ func Rotate(dir string, valid time.Duration) (Step, error) {
 	if err := Write(dir, next, trusted(next[Gateway])); err != nil {
 		return 0, err
 	}
-	return Require, os.RemoveAll(nextDir)
+	return Require, durable.RemoveAll(nextDir)
 }
 
 // prepareNext writes the identities of a new authority to dir, in place of any that an interruption has left there.
@@ -144,7 +144,7 @@ func prepareNext(dir, cluster string, valid time.Duration) (map[Role]*Identity, 
 	if err != nil {
 		return nil, err
 	}
-	if err := os.RemoveAll(dir); err != nil {
+	if err := durable.RemoveAll(dir); err != nil {
 		return nil, err
 	}
 	next := a.Identities()
