@@ -82,7 +82,7 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 		{64, 4096, 0}, {64, 100 << 10, 0}, {0, 0, 16}, {64, 4096, 16},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			r := &rig{Disk: New(pacer.New())}
+			r, previous := &rig{Disk: New(pacer.New())}, ms
 			for _, c := range []struct {
 				operations, bytes int
 				latency, sync     time.Duration
@@ -91,6 +91,10 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 				{3000, 20e6, ms, 60 * ms}, {2000, 200e6, 10 * ms, 30 * ms}, {4000, 500e6, ms / 10, 25 * ms},
 			} {
 				limits := volume.Limits{Operations: c.operations, Bytes: c.bytes, Latency: c.latency}
+				if c.latency > allowed(previous) { // the queue accepts such a latency in steps, one for each drain
+					r.load(limits, load.callers, load.bytes, load.writers)
+				}
+				previous = c.latency
 				s, name := r.load(limits, load.callers, load.bytes, load.writers), fmt.Sprint(load, limits)
 				assert.Greater(t, s.used, 0.85, name)
 				assert.Less(t, s.sync, c.sync, name)
