@@ -265,10 +265,14 @@ type standing struct {
 // checkOperations checks that an operation which stands still names what it waits for, and then promises no remaining time.
 func (o *observer) checkOperations(v *view) {
 	const standsFor = time.Minute // longer than any fault, and than a copy at the lowest limit
+	// An operation may wait for its turn while the moves of others use the allowed transfers.
+	anyMoves := slices.ContainsFunc(v.operations.Operations, func(op api.Operation) bool {
+		return op.Progress != nil && op.Progress.CopiesMoving > 0
+	})
 	for i := range v.operations.Operations {
 		op := &v.operations.Operations[i]
-		if p, before := op.Progress, o.stands[op.ID]; p != nil &&
-			(before.since.IsZero() || op.Message != "" || p.CopiesLeft != before.copies || p.BytesLeft < before.bytes) {
+		if p, before := op.Progress, o.stands[op.ID]; p != nil && (before.since.IsZero() || op.Message != "" ||
+			p.CopiesMoving == 0 && anyMoves || p.CopiesLeft != before.copies || p.BytesLeft < before.bytes) {
 			o.stands[op.ID] = standing{p.CopiesLeft, p.BytesLeft, time.Now()}
 		} else if p != nil && p.CopiesMoving > 0 {
 			o.check(progress, time.Since(before.since) < standsFor, "%s %s has stood at %+v for %v, and does not say why",
