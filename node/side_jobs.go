@@ -35,7 +35,9 @@ func (n *Node) createSideJobs() {
 	n.meter = survey.NewMeter(n.partitionCount)
 	n.surveyor, n.accounts = newSurveyor(n), newAccounts(n)
 	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.meter.CountChanges}
-	n.backups = backupServer{backup.New(backup.Config{Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced}), n.engine}
+	n.backups = backupServer{backup.New(backup.Config{
+		Host: h, Position: n.engine.position, Reserve: n.reservePaced, Charge: n.chargePaced, Pace: n.budget.ThrottledRate,
+	}), n.engine}
 	n.checker, n.repairer = integrity.New(&integrity.Config{
 		Host: h, CheckEvery: n.cfg.CheckEvery, DialOptions: n.dialOptions(), Pace: n.pace, Fail: n.engine.fail,
 		HasTokens: func() bool { return n.access.Load().Version() != 0 },

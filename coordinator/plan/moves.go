@@ -271,6 +271,7 @@ func (m *Moves) Limits(id ring.NodeID) *kringv1.TransferLimits {
 		limits.Transfers = max(uint32(float64(limits.Transfers)*max(moves, repairs)), 1)
 		limits.TimePermille, limits.RepairTimePermille = timePermille, 2*timePermille
 		limits.FetchesApartMicros = olderNodesApartMicros
+		limits.Throttled = m.throttle.share < 1
 	}
 	return limits
 }

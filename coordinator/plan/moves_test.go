@@ -114,6 +114,7 @@ func TestLimits(t *testing.T) {
 	require.EqualValues(t, state.DefaultNodeBytesPerSecond, l.RepairBytesPerSecond)
 	require.EqualValues(t, state.DefaultTransfersPerNode, l.Transfers)
 	require.Equal(t, []uint32{600, 1200}, []uint32{l.TimePermille, l.RepairTimePermille})
+	require.False(t, l.Throttled)
 	require.Equal(t, []uint32{0}, l.Repairs)
 	require.Equal(t, []uint32{0}, m.Limits(table.Partitions[0].Joining[0].Node).Repairs, "the joiner uses that budget too")
 	require.Empty(t, m.Limits(other).Repairs, "partition 1 has three living copies")
@@ -121,6 +122,7 @@ func TestLimits(t *testing.T) {
 	look(viewOf(table, Healthy), 30, 20_000, moving)
 	l = m.Limits(other)
 	require.InDelta(t, state.DefaultNodeBytesPerSecond*throttleFloor, float64(l.BytesPerSecond), 2)
+	require.True(t, l.Throttled)
 	require.EqualValues(t, state.DefaultRepairFloorBytesPerSecond, l.RepairBytesPerSecond)
 	var r kringv1.GetRebalanceResponse
 	m.Report(&r, now)

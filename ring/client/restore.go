@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -12,17 +11,14 @@ import (
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
+	"github.com/kringdb/kring/ring/client/internal/credit"
 )
 
 const (
-	restoreAtOnce = 64        // partitions that one call writes at a time
-	restoreStep   = 64 << 10  // bytes that a transaction has at most
-	reserveStep   = 128 << 10 // bytes that are reserved at a node at a time
+	restoreAtOnce = 64 // partitions that one call writes at a time
 	// keyCost counts against the rate limit of moves for each key, in addition to its bytes. Checking, logging and applying
 	// a key on every replica takes about as much processor time as reading that many bytes for a backup.
 	keyCost = 1 << 10
-	// After restoreFor, a call postpones its remaining keys. So it ends in time, however low the limit is.
-	restoreFor = time.Second
 )
 
 // RestoreKeys writes keys with their attributes, within the rate limit of moves. It is not atomic, and may be repeated.
@@ -32,7 +28,7 @@ func (b Backups) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysReques
 	}
 	t := b.client.Table()
 	places := make(map[ring.PartitionID][]uint32)
-	credits := make(map[ring.NodeID]*credit)
+	credits := make(map[ring.NodeID]*credit.Credit)
 	for i, record := range req.GetRecords() {
 		if record.GetKind() != kringv1.BackupRecord_KIND_UNSPECIFIED {
 			return nil, kverr.Newf(kverr.BadRequest, "record %d has no value", i)
@@ -40,9 +36,9 @@ func (b Backups) RestoreKeys(ctx context.Context, req *kringv1.RestoreKeysReques
 		p := &t.Partitions[ring.PartitionOf(record.GetKey(), t.Settings.Partitions)]
 		places[p.ID] = append(places[p.ID], uint32(i))
 		if credits[p.Primary.Node] == nil {
-			credits[p.Primary.Node] = new(credit)
+			credits[p.Primary.Node] = new(credit.Credit)
 		}
-		credits[p.Primary.Node].wanted += record.SizeVT() + keyCost
+		credits[p.Primary.Node].Wanted += record.SizeVT() + keyCost
 	}
 	r := &restoring{Backups: b, req: req}
 	group, ctx := errgroup.WithContext(ctx)
@@ -66,44 +62,23 @@ type restoring struct {
 	resp kringv1.RestoreKeysResponse
 }
 
-// credit is what one call may write to one node.
-type credit struct {
-	mu        sync.Mutex
-	wanted    int // bytes that are not reserved yet
-	left      int // bytes that are reserved and not used
-	postponed bool
-	end       time.Time // restoreFor after the first reservation
-}
-
-// take uses bytes of a credit, or returns false if the node postpones them.
-func (r *restoring) take(ctx context.Context, id ring.PartitionID, c *credit, bytes int) (ok bool, err error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.end.IsZero() {
-		c.end = time.Now().Add(restoreFor)
-	} else if c.left < bytes && time.Now().After(c.end) {
-		c.postponed = true
-	}
-	if c.left < bytes && !c.postponed {
-		step := max(bytes-c.left, min(c.wanted, reserveStep))
-		err = r.onPrimary(ctx, id, func(ctx context.Context, n kringv1.BackupServiceClient) error {
-			resp, err := n.ReserveBytes(ctx, &kringv1.ReserveBytesRequest{Bytes: uint32(step)})
-			c.postponed = resp.GetPostponed()
-			return err
-		})
-		c.wanted, c.left = c.wanted-step, c.left+step
-	}
-	c.left -= bytes
-	return !c.postponed, err
-}
-
 // partition writes the records at some places, one transaction after the other. The primary can then check the
 // conditions outside its lock.
-func (r *restoring) partition(ctx context.Context, id ring.PartitionID, places []uint32, c *credit) error {
+func (r *restoring) partition(ctx context.Context, id ring.PartitionID, places []uint32, c *credit.Credit) error {
+	reserve := func(bytes int) (resp *kringv1.ReserveBytesResponse, err error) {
+		err = r.onPrimary(ctx, id, func(ctx context.Context, n kringv1.BackupServiceClient) (err error) {
+			resp, err = n.ReserveBytes(ctx, &kringv1.ReserveBytesRequest{Bytes: uint32(bytes)})
+			return err
+		})
+		return resp, err
+	}
 	existed := 0
 	for len(places) > 0 {
-		parts, bytes := r.nextParts(places)
-		ok, err := r.take(ctx, id, c, bytes+keyCost*len(parts))
+		var parts []*kringv1.Request_Part
+		ok, err := c.Take(ctx, reserve, func(most int) (bytes int) {
+			parts, bytes = r.nextParts(places, most)
+			return bytes + keyCost*len(parts)
+		})
 		if err != nil {
 			return err
 		}
@@ -124,8 +99,8 @@ func (r *restoring) partition(ctx context.Context, id ring.PartitionID, places [
 	return nil
 }
 
-// nextParts returns one transaction with the records at the first places.
-func (r *restoring) nextParts(places []uint32) (parts []*kringv1.Request_Part, bytes int) {
+// nextParts returns one transaction with the records at the first places. Only a single record may exceed most bytes.
+func (r *restoring) nextParts(places []uint32, most int) (parts []*kringv1.Request_Part, bytes int) {
 	var condition *kringv1.Condition
 	if r.req.GetDryRun() || !r.req.GetOverwrite() {
 		condition = &kringv1.Condition{IfAbsent: true}
@@ -134,7 +109,7 @@ func (r *restoring) nextParts(places []uint32) (parts []*kringv1.Request_Part, b
 	for i := range all {
 		record, part := r.req.Records[places[i]], &all[i]
 		size := record.SizeVT()
-		if i > 0 && knob.Reached("restore.transaction-bytes", bytes+size, restoreStep+1) {
+		if i > 0 && knob.Reached("restore.transaction-bytes", bytes+size, most+1) {
 			break
 		}
 		part.Key, part.Condition = record.Key, condition

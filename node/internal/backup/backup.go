@@ -37,6 +37,7 @@ type Config struct {
 	Position func(ring.PartitionID) (replica.Position, bool) // false: the node is not the open primary
 	Reserve  func(ctx context.Context, bytes int) error      // waits for the rate limit of moves, and takes bytes from it
 	Charge   func(bytes int)                                 // takes bytes from that limit, even if that overdraws it
+	Pace     func() uint64                                   // that limit while the throttle lowers it, or 0
 	// Disks returns the history of this data directory. brief omits the earlier starts.
 	Disks func(t *ring.Table, brief bool) []*kringv1.DiskHistory
 }
@@ -59,7 +60,8 @@ func (s *Server) ReserveBytes(ctx context.Context, req *kringv1.ReserveBytesRequ
 	if err := s.Admit(ctx); err != nil {
 		return nil, err
 	}
-	return &kringv1.ReserveBytesResponse{Postponed: !s.reserve(ctx, int(min(req.GetBytes(), codec.MaxMessageBytes)))}, nil
+	reserved := s.reserve(ctx, int(min(req.GetBytes(), codec.MaxMessageBytes)))
+	return &kringv1.ReserveBytesResponse{Postponed: !reserved, PaceBytesPerSecond: s.Pace()}, nil
 }
 
 // reserve takes bytes from the rate limit of moves. It returns false if that is not possible within patience.

@@ -130,6 +130,14 @@ func (b *Budget) HasClients() bool {
 	return b.clients
 }
 
+// ThrottledRate returns the bytes a second of moves while the throttle lowers them, or 0.
+func (b *Budget) ThrottledRate() uint64 {
+	if limits := b.limits(); limits.GetThrottled() {
+		return limits.GetBytesPerSecond()
+	}
+	return 0
+}
+
 // NextChunkBytes returns the size of the next chunk of a snapshot. With larger chunks, a re-replication gets more of a busy node.
 func (b *Budget) NextChunkBytes(id ring.PartitionID) int {
 	if b.HasClients() && !b.Rereplicates(id) {

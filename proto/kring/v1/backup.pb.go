@@ -1221,10 +1221,11 @@ func (x *ReserveBytesRequest) GetBytes() uint32 {
 }
 
 type ReserveBytesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Postponed     bool                   `protobuf:"varint,1,opt,name=postponed,proto3" json:"postponed,omitempty"` // nothing was reserved: ask again
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Postponed          bool                   `protobuf:"varint,1,opt,name=postponed,proto3" json:"postponed,omitempty"`                                                 // nothing was reserved: ask again
+	PaceBytesPerSecond uint64                 `protobuf:"varint,2,opt,name=pace_bytes_per_second,json=paceBytesPerSecond,proto3" json:"pace_bytes_per_second,omitempty"` // the throttle has lowered the limit, so spend the bytes evenly at this rate; 0: at once
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ReserveBytesResponse) Reset() {
@@ -1262,6 +1263,13 @@ func (x *ReserveBytesResponse) GetPostponed() bool {
 		return x.Postponed
 	}
 	return false
+}
+
+func (x *ReserveBytesResponse) GetPaceBytesPerSecond() uint64 {
+	if x != nil {
+		return x.PaceBytesPerSecond
+	}
+	return 0
 }
 
 // RestoreKeysRequest is the body of POST /v1/restore/keys.
@@ -2352,9 +2360,10 @@ const file_kring_v1_backup_proto_rawDesc = "" +
 	"\fKIND_DELETED\x10\x01\x12\x12\n" +
 	"\x0eKIND_UNCHANGED\x10\x02\"+\n" +
 	"\x13ReserveBytesRequest\x12\x14\n" +
-	"\x05bytes\x18\x01 \x01(\rR\x05bytes\"4\n" +
+	"\x05bytes\x18\x01 \x01(\rR\x05bytes\"g\n" +
 	"\x14ReserveBytesResponse\x12\x1c\n" +
-	"\tpostponed\x18\x01 \x01(\bR\tpostponed\"\x9c\x01\n" +
+	"\tpostponed\x18\x01 \x01(\bR\tpostponed\x121\n" +
+	"\x15pace_bytes_per_second\x18\x02 \x01(\x04R\x12paceBytesPerSecond\"\x9c\x01\n" +
 	"\x12RestoreKeysRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x120\n" +

@@ -1094,6 +1094,11 @@ func (m *ReserveBytesResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.PaceBytesPerSecond != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.PaceBytesPerSecond))
+		i--
+		dAtA[i] = 0x10
+	}
 	if m.Postponed {
 		i--
 		if m.Postponed {
@@ -2441,6 +2446,9 @@ func (m *ReserveBytesResponse) SizeVT() (n int) {
 	_ = l
 	if m.Postponed {
 		n += 2
+	}
+	if m.PaceBytesPerSecond != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.PaceBytesPerSecond))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5220,6 +5228,25 @@ func (m *ReserveBytesResponse) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Postponed = bool(v != 0)
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field PaceBytesPerSecond", wireType)
+			}
+			m.PaceBytesPerSecond = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.PaceBytesPerSecond |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -9904,6 +9931,25 @@ func (m *ReserveBytesResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.Postponed = bool(v != 0)
+		case 2:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field PaceBytesPerSecond", wireType)
+			}
+			m.PaceBytesPerSecond = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.PaceBytesPerSecond |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

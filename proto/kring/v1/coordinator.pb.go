@@ -1265,6 +1265,7 @@ type TransferLimits struct {
 	Repairs              []uint32               `protobuf:"varint,4,rep,packed,name=repairs,proto3" json:"repairs,omitempty"`                                                    // partitions of this node that count as repair; sorted
 	TimePermille         uint32                 `protobuf:"varint,5,opt,name=time_permille,json=timePermille,proto3" json:"time_permille,omitempty"`                             // part of the node's time for snapshots, for balance and drains; 0: no limit
 	RepairTimePermille   uint32                 `protobuf:"varint,6,opt,name=repair_time_permille,json=repairTimePermille,proto3" json:"repair_time_permille,omitempty"`         // the same for partitions that lack copies
+	Throttled            bool                   `protobuf:"varint,7,opt,name=throttled,proto3" json:"throttled,omitempty"`                                                       // the throttle has lowered the rates for the sake of clients
 	// Above 0: clients send requests. Older nodes then give snapshots a quarter of their time, and start them at least this far apart.
 	FetchesApartMicros uint32 `protobuf:"varint,90,opt,name=fetches_apart_micros,json=fetchesApartMicros,proto3" json:"fetches_apart_micros,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1341,6 +1342,13 @@ func (x *TransferLimits) GetRepairTimePermille() uint32 {
 		return x.RepairTimePermille
 	}
 	return 0
+}
+
+func (x *TransferLimits) GetThrottled() bool {
+	if x != nil {
+		return x.Throttled
+	}
+	return false
 }
 
 func (x *TransferLimits) GetFetchesApartMicros() uint32 {
@@ -3313,14 +3321,15 @@ const file_kring_v1_coordinator_proto_rawDesc = "" +
 	"\awall_to\x18\x02 \x01(\x03R\x06wallTo\x12\x1b\n" +
 	"\tkept_from\x18\x03 \x01(\x03R\bkeptFrom\x12\x17\n" +
 	"\akept_to\x18\x04 \x01(\x03R\x06keptTo\x12\x14\n" +
-	"\x05early\x18\x05 \x01(\bR\x05early\"\xb2\x02\n" +
+	"\x05early\x18\x05 \x01(\bR\x05early\"\xd0\x02\n" +
 	"\x0eTransferLimits\x12(\n" +
 	"\x10bytes_per_second\x18\x01 \x01(\x04R\x0ebytesPerSecond\x125\n" +
 	"\x17repair_bytes_per_second\x18\x02 \x01(\x04R\x14repairBytesPerSecond\x12\x1c\n" +
 	"\ttransfers\x18\x03 \x01(\rR\ttransfers\x12\x18\n" +
 	"\arepairs\x18\x04 \x03(\rR\arepairs\x12#\n" +
 	"\rtime_permille\x18\x05 \x01(\rR\ftimePermille\x120\n" +
-	"\x14repair_time_permille\x18\x06 \x01(\rR\x12repairTimePermille\x120\n" +
+	"\x14repair_time_permille\x18\x06 \x01(\rR\x12repairTimePermille\x12\x1c\n" +
+	"\tthrottled\x18\a \x01(\bR\tthrottled\x120\n" +
 	"\x14fetches_apart_micros\x18Z \x01(\rR\x12fetchesApartMicros\"\x97\x01\n" +
 	"\tMoveTimes\x12\x1f\n" +
 	"\vrate_micros\x18\x01 \x01(\x04R\n" +
