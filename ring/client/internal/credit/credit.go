@@ -81,7 +81,8 @@ func (c *Credit) refill(cost int, reserve Reserve) error {
 	if c.end.IsZero() {
 		c.end = time.Now().Add(lifetime)
 	}
-	if c.postponed = time.Now().After(c.end); c.postponed {
+	if time.Now().After(c.end) {
+		c.postponed = true
 		return nil
 	}
 	step := max(cost-c.left, min(c.Wanted, reserveStep))
@@ -90,7 +91,8 @@ func (c *Credit) refill(cost int, reserve Reserve) error {
 		return err
 	}
 	c.Wanted, c.left, c.postponed = c.Wanted-step, c.left+step, resp.GetPostponed()
-	if c.pace, c.due = float64(resp.GetPaceBytesPerSecond()), time.Now(); c.pace > 0 {
+	c.pace, c.due = float64(resp.GetPaceBytesPerSecond()), time.Now()
+	if c.pace > 0 {
 		c.pace = max(c.pace, lowestPace)
 	}
 	return nil
