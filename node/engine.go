@@ -363,6 +363,7 @@ func (e *engine) receive(ev *replica.Received, piece bool) {
 	}
 	if l := e.links.all[ev.From]; l != nil {
 		l.heard, l.unanswered = at, l.unanswered && ev.Frame.BeaconAck == nil
+		l.bulk.Note(at, ev.Frame, piece)
 		if piece {
 			l.pieceAt = at
 		}

@@ -43,6 +43,7 @@ type link struct {
 	window     *transit.Sender // of the connection; nil without one, or if the peer sends no receipts
 	unanswered bool            // the last beacon
 	pieceAt    replica.Time    // when the last piece of a large frame came from the peer
+	bulk       transit.Bulk
 }
 
 const (
@@ -234,6 +235,7 @@ func (l *link) collect(f *replica.Frame) (more, overdue bool, err error) {
 	if needsLink(f) {
 		l.used = f.SentAt
 	}
+	l.bulk.Note(f.SentAt, f, f.Room != nil && f.Room.Unfinished.SentAt != 0)
 	if f.Beacon != nil {
 		overdue, l.unanswered = l.unanswered, true
 	}
@@ -251,6 +253,6 @@ func (l *link) tellTransit(now replica.Time) {
 		l.used = now
 	}
 	l.node.engine.core.Step(now, &replica.Transit{
-		Peer: l.peer, Oldest: oldest, Moved: min(confirmed, l.heard), Receiving: receiving,
+		Peer: l.peer, Oldest: oldest, Moved: min(confirmed, l.heard), OneWay: l.bulk.OneWay(confirmed, l.heard), Receiving: receiving,
 	})
 }

@@ -157,6 +157,7 @@ func (c *Core) receiveBeaconAck(q *peer, a *BeaconAck) {
 	if sent.number != a.Number {
 		return
 	}
+	q.answeredUpTo = max(q.answeredUpTo, sent.sentAt)
 	q.delays.shortest = shorter(q.delays.shortest, max(c.now-sent.sentAt, 1))
 	if sent.listed == nil {
 		return

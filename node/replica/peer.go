@@ -45,6 +45,7 @@ type peer struct {
 	beaconDue    bool
 	beaconNumber uint64
 	beacons      [outstandingBeacons]sentBeacon // index: number modulo outstandingBeacons
+	answeredUpTo Time                           // when the newest beacon that has an answer was sent
 	reply        *BeaconAck
 
 	log logReader // for members that are far behind

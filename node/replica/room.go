@@ -18,6 +18,9 @@ const (
 	// longestQueue is how long progress on a link excuses missing answers. It covers a link that suddenly has a
 	// fraction of its bandwidth, until the queue from before has drained. A peer that only trickles is silent then.
 	longestQueue = 5 * time.Second
+	// longestStall is how long progress in one direction excuses the other. Each has its own connection, and a full link
+	// drops packets. With Config.SilentAfter, it covers three of TCP's timeouts in a row.
+	longestStall = time.Second
 )
 
 // Room limits the entries and messages of one frame. The last one of each kind may exceed it.
@@ -38,6 +41,7 @@ type Transit struct {
 	Peer      ring.Replica
 	Oldest    Time // SentAt of the oldest frame that is still on its way; 0: none
 	Moved     Time // when data last arrived in both directions
+	OneWay    Time // when data last arrived in either direction; 0: the link has carried no bulk data lately
 	Receiving bool // a large frame of the peer is arriving
 }
 
@@ -154,7 +158,15 @@ func behind(earlier []*txn.Message, m *txn.Message) (follows, repeats bool) {
 
 // lastSign returns when q last answered, or when its answers were last known to be on their way.
 func (q *peer) lastSign() Time {
-	return max(q.answered, min(q.transit.Moved, q.answered.add(longestQueue)))
+	both := max(q.answered, q.transit.Moved)
+	return min(max(both, min(q.transit.OneWay, both.add(longestStall))), q.answered.add(longestQueue))
+}
+
+// acksMayBeQueued reports whether the acks that q owes may wait on a link that makes progress. Its answers keep their
+// order, so only the answer to a much later beacon shows that its disk is late.
+func (q *peer) acksMayBeQueued(cfg *Config, now Time) bool {
+	moves := max(q.transit.Moved, q.transit.OneWay) > q.lagsSince
+	return moves && q.answeredUpTo < q.lagsSince.add(cfg.StuckAfter/2) && now < q.lagsSince.add(cfg.StuckAfter+longestQueue)
 }
 
 // inTransit reports whether the link explains why m's next ack is missing: the entry waits for room, or has not arrived

@@ -52,6 +52,31 @@ func TestProgressExcusesSilenceForALimitedTime(t *testing.T) {
 	}
 }
 
+func TestOneDirectionExcusesAShortStallOfTheOther(t *testing.T) {
+	for progress, want := range map[time.Duration]time.Duration{0: 0, time.Hour: longestStall} {
+		r := threeOpen(t)
+		began := r.now
+		for r.cut["n3→n1"] = true; len(r.nodes[0].changes) == 0 && r.now < began.add(time.Minute); r.pass(tickEvery) {
+			r.nodes[0].core.Step(r.now, &Transit{Peer: r.nodes[2].replica, OneWay: min(r.now, began.add(progress))})
+		}
+		require.InDelta(t, want+750*time.Millisecond, time.Duration(r.now-began), float64(300*time.Millisecond))
+	}
+}
+
+func TestDiskIsBlamedOnlyIfLaterAnswersArrive(t *testing.T) {
+	for queued, want := range map[time.Duration]time.Duration{0: time.Second, 3 * time.Second: 3 * time.Second, time.Hour: longestQueue + time.Second} {
+		r := threeOpen(t)
+		began := r.now
+		r.nodes[2].unsynced = true
+		r.putSize("a", 1, time.Minute)
+		for r.settle(); len(r.nodes[0].changes) == 0 && r.now < began.add(time.Minute); r.pass(tickEvery) {
+			r.cut["n3→n1"] = r.now < began.add(queued)
+			r.transit(0, r.now.add(-4*tickEvery)) // large pieces arrive seldom, so the entry is repeated
+		}
+		require.InDelta(t, want, time.Duration(r.now-began), float64(400*time.Millisecond), "answers wait for %v", queued)
+	}
+}
+
 func TestFullLinkHoldsAndThenRefusesLargeWrites(t *testing.T) {
 	r := threeOpen(t)
 	r.room = &Room{Small: 1}

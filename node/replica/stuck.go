@@ -37,7 +37,7 @@ func (c *Core) lookAtDisks() {
 			q.lagsSince = c.now
 		}
 		before := q.stuck
-		q.stuck = q.lags && c.now-max(q.lagsSince, c.awake) >= Time(c.cfg.StuckAfter)
+		q.stuck = q.lags && c.now-max(q.lagsSince, c.awake) >= Time(c.cfg.StuckAfter) && !q.acksMayBeQueued(&c.cfg, c.now)
 		if q.stuck && !before {
 			c.activateShared(q)
 		}

@@ -15,10 +15,7 @@ import (
 // bytes. Later messages of the same transaction go with them.
 func Split(f *replica.Frame, whole int) (large replica.Frame, bytes int) {
 	f.Appends = slices.DeleteFunc(f.Appends, func(a replica.Append) bool {
-		size := 0
-		for i := range a.Entries {
-			size += len(a.Entries[i].Bytes)
-		}
+		size := entryBytes(&a)
 		if size > whole {
 			large.Appends, bytes = append(large.Appends, a), bytes+size
 		}
@@ -36,6 +33,13 @@ func Split(f *replica.Frame, whole int) (large replica.Frame, bytes int) {
 		large.SentAt = f.SentAt
 	}
 	return large, bytes
+}
+
+func entryBytes(a *replica.Append) (size int) {
+	for i := range a.Entries {
+		size += len(a.Entries[i].Bytes)
+	}
+	return size
 }
 
 // Receiver is the other end of a stream.

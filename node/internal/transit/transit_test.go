@@ -80,6 +80,20 @@ func TestProgressEndsWithTheReceipt(t *testing.T) {
 	}
 }
 
+func TestOneDirectionCountsOnlyBesideBulkData(t *testing.T) {
+	for _, c := range []struct {
+		bytes int
+		piece bool
+		want  replica.Time
+	}{{100, false, 0}, {100, true, 9}, {step, false, 9}} {
+		var b Bulk
+		b.Note(5, &replica.Frame{Appends: []replica.Append{{Entries: []replica.Encoded{{Bytes: make([]byte, c.bytes)}}}}}, c.piece)
+		assert.Equal(t, c.want, b.OneWay(9, 1))
+		assert.Equal(t, c.want, b.OneWay(1, 9))
+		assert.Zero(t, b.OneWay(1, replica.Time(2*bulkFor)))
+	}
+}
+
 // FuzzJoin cuts a frame in two. If the first piece names a wrong size, the frame must be refused.
 func FuzzJoin(f *testing.F) {
 	for _, wrong := range []uint32{0, 1, 1 << 31, 1<<32 - 1} {
