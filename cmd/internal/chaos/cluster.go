@@ -115,7 +115,7 @@ func (c *Cluster) State(id string) (faults.State, error) {
 	}
 	status, err := os.ReadFile("/proc/" + strconv.Itoa(c.cluster.Handle(id).Pid()) + "/stat")
 	if errors.Is(err, os.ErrNotExist) {
-		return faults.Ended, nil // the process ended after the call of Running
+		return faults.Running, nil // it has just ended, but Start refuses it until its handle knows that
 	}
 	if err != nil {
 		return "", fmt.Errorf("state of %s: %w", id, err)
