@@ -29,6 +29,8 @@ func describeEvent(ev Event) string {
 		return fmt.Sprintf("connected to %s, boot %d", ev.Peer.Node, ev.Boot)
 	case *PeerDown:
 		return fmt.Sprintf("lost %s", ev.Peer.Node)
+	case *Transit:
+		return fmt.Sprintf("link %+v", *ev)
 	case *Configure:
 		var b strings.Builder
 		b.WriteString("configure")

@@ -17,6 +17,7 @@ type link struct {
 	connecting bool
 	cut        bool  // all frames in this direction are dropped
 	last       int64 // delivery time of the newest frame; a connection keeps frames in order
+	progress
 }
 
 // transmit sends a frame. It may get lost, arrive twice, or arrive after its connection has been replaced.
@@ -24,6 +25,7 @@ func (w *world) transmit(l *link, f *Frame) {
 	if w.trace {
 		w.logf(l.from, "  → %s %s", l.to.replica.Node, describeFrame(f))
 	}
+	l.sent(f)
 	if !l.up || l.cut || w.chance(w.profile.loss+l.from.ill().loss+l.to.ill().loss) {
 		return
 	}
@@ -49,6 +51,9 @@ func (w *world) deliver(l *link, f *Frame, at int64) {
 	received := func() {
 		if l.cut || l.connection != connection && !survives {
 			return
+		}
+		if l.connection == connection {
+			l.arrived(f)
 		}
 		copied := received(f)
 		if l.to.ignoresNear {
@@ -96,7 +101,7 @@ func (w *world) connectSoon(l *link) {
 		}
 		l.up = true
 		l.connection++
-		l.last = 0
+		l.last, l.progress = 0, progress{}
 		boot, connection := l.to.boot, l.connection
 		l.told, l.peer = true, l.to.replica
 		l.from.after(0, func() {

@@ -195,6 +195,7 @@ func (n *simNode) deafen(d time.Duration) {
 
 func (n *simNode) tick() {
 	n.nextTick = n.clock().add(tickEvery)
+	n.tellTransit()
 	n.step(&Tick{})
 	n.w.table.heartbeat(n)
 	n.after(tickEvery, n.tick)

@@ -52,6 +52,7 @@ const (
 	sawNearWritten
 	sawNearExpired
 	sawRevocation // a primary sent a grant to end a near lease
+	sawExcused    // a link's progress excused missing answers at a tick
 	sightings
 )
 
@@ -61,7 +62,7 @@ var sightingNames = [sightings]string{
 	"overrides", "losses", "disks set back", "wrong hybrid times", "transactions", "watched entries", "resets", "raised versions",
 	"repeated jumps", "retired disks", "transactions across partitions", "restarted runs", "reads across partitions", "reads under locks",
 	"restored locks and decisions", "backups", "sidelined followers",
-	"near reads", "near reads of written keys", "near reads of expired keys", "revocations",
+	"near reads", "near reads of written keys", "near reads of expired keys", "revocations", "excused silences",
 }
 
 func (w *world) saw(s sighting) { w.seen[s]++ }
