@@ -48,6 +48,9 @@ func (c *Core) receiveAppend(q *peer, sentAt Time, a *Append) {
 		c.learnJump(p, a)
 	default:
 		p.mismatch = true
+		if p.config.IsInSync(c.cfg.Self) && p.contradictsCommitted(a) {
+			c.truncate(p, a.PrevSeq-1) // the end of the log then shows what it lacks; see noteSetBack
+		}
 	}
 	if c.position == before {
 		c.ackDue(p) // otherwise, syncedTo does this after the sync

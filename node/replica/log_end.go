@@ -142,6 +142,14 @@ func (c *Core) noteSetBack(p *partition, m *member, a *Ack) {
 	}
 }
 
+// contradictsCommitted reports whether this log has another entry in place of the committed one before a. An older copy
+// of a directory can hold entries that a later primary has replaced. A primary that asks for the end proves nothing,
+// because its own directory may be the older one.
+func (p *partition) contradictsCommitted(a *Append) bool {
+	own := p.epochAt(a.PrevSeq)
+	return !a.AskEnd && a.PrevSeq <= min(a.Committed, p.last) && own != 0 && a.PrevEpoch != 0 && own != a.PrevEpoch
+}
+
 // settingBackBlocks returns an in-sync member that lacks committed entries which this log no longer holds. Only joiners
 // fetch snapshots, and the member cannot become a joiner while the set must not shrink.
 func (p *partition) settingBackBlocks() *member {

@@ -132,3 +132,31 @@ func TestSetBackFollowerGetsWhatItLacks(t *testing.T) {
 	r.settle()
 	require.Equal(t, "w1: ok version 2; w2: ok version 3; w3: ok version 4", r.told(0))
 }
+
+// TestSetBackFollowerWithLongerLog uses a copy with entries that a later primary has replaced. Its log ends after the
+// commit point, but lacks a committed entry. Before that, the same entries are no sign of a set-back.
+func TestSetBackFollowerWithLongerLog(t *testing.T) {
+	r := mended(t)
+	r.pass(time.Second)
+	r.isolate("n1")
+	r.put(0, "w1", "a", 1, nil)
+	r.put(0, "w2", "a", 1, nil)
+	r.settle()
+	copied := r.nodes[0].disk.copyOf()
+	r.configure(r.partition(2, 1))
+	clear(r.cut)
+	r.pass(2 * time.Second)
+	require.Equal(t, "1@1 2@2", r.log(0))
+	require.Empty(t, r.nodes[1].setBack)
+
+	r.nodes[0].disk = copied
+	r.start(0)
+	require.Equal(t, "1@1 2@1 3@1", r.log(0))
+	r.configure(r.partition(3, 1))
+	r.pass(time.Second)
+	require.Equal(t, "1@1 2@2", r.log(0))
+	require.Equal(t, []SetBack{{Replica: r.nodes[0].replica, Last: 1, Committed: 2}}, r.nodes[1].setBack)
+	r.put(1, "w3", "a", 3, nil)
+	r.settle()
+	require.Equal(t, "w3: ok version 3", r.told(1))
+}
