@@ -66,8 +66,10 @@ func (w *Window) Delivered(now time.Duration, left Mark, bytes int) {
 	}
 }
 
-// Raise lifts the limit to one that was measured in another way.
-func (w *Window) Raise(now time.Duration, limit int) {
+// Raise lifts the limit toward an estimate. That may be far too high, so the limit still only doubles with each round
+// trip: it gets at most twice the bytes that have arrived since left.
+func (w *Window) Raise(now time.Duration, left Mark, estimate int) {
+	limit := min(estimate, 2*int(w.delivered-left.delivered))
 	if limit > w.Limit(now) {
 		w.measured, w.expires = limit-w.Least, now+memory+w.Span
 	}

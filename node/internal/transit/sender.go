@@ -156,7 +156,7 @@ func (s *Sender) Confirm(at replica.Time, frames uint64) {
 		for i := range s.lanes {
 			s.lanes[i].Release(b.bytes[i])
 			s.lanes[i].Delivered(now, b.marks[i], b.bytes[i])
-			s.lanes[i].Raise(now, expected)
+			s.lanes[i].Raise(now, b.marks[i], expected)
 		}
 	}
 	s.pending = slices.Delete(s.pending, 0, n)

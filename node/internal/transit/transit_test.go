@@ -53,8 +53,22 @@ func TestLateReceiptsShrinkOnlyTheWindowOfAThinLink(t *testing.T) {
 		}
 		return trips
 	}
-	assert.Equal(t, 2, roundTripsForAValue(1e9))
+	assert.Equal(t, 8, roundTripsForAValue(1e9), "it doubles from 8 KiB")
 	assert.Greater(t, roundTripsForAValue(100e3), 30)
+}
+
+// A token bucket passes a burst at once, so TCP's estimate is far too high whenever a thin link has been idle briefly.
+func TestWrongEstimateDoesNotFloodAThinLink(t *testing.T) {
+	const rate = 2.5e6
+	calls := 0
+	used, queue := saturate(NewSender(0, time.Millisecond, func(time.Duration) int64 {
+		if calls++; calls%50 == 0 {
+			return 1 << 30
+		}
+		return 0
+	}), rate, time.Millisecond)
+	assert.Greater(t, used, 0.85)
+	assert.Less(t, queue, 3*horizon)
 }
 
 func TestSenderFillsEachLinkWithAShortQueue(t *testing.T) {
