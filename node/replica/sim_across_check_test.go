@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/anishathalye/porcupine"
 
@@ -102,7 +101,7 @@ func (w *world) strictlySerializable() error {
 			return ok, s
 		},
 	}
-	if porcupine.CheckOperationsTimeout(model, history, 20*time.Second) != porcupine.Ok {
+	if !findsOrder(model, history, searchSteps) {
 		return fmt.Errorf("the whole history is not strictly serializable:\n%s", describeHistory(history))
 	}
 	return nil

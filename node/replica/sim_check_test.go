@@ -439,9 +439,9 @@ func (w *world) linearizableIn(id ring.PartitionID, i int) error {
 			add(o, o.ret)
 		}
 	}
-	limit := 20 * time.Second // a correct history takes milliseconds; to prove a violation may take forever
+	steps := searchSteps
 	if w.without != nil && w.without.rule != "" {
-		limit = 500 * time.Millisecond
+		steps /= 40
 	}
 	slices.SortFunc(history, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	linkMutations(history)
@@ -453,10 +453,26 @@ func (w *world) linearizableIn(id ring.PartitionID, i int) error {
 		}
 		return s
 	}
-	if porcupine.CheckOperationsTimeout(model, history, limit) != porcupine.Ok {
+	if !findsOrder(model, history, steps) {
 		return fmt.Errorf("the history of partition %d in era %d is not linearizable:\n%s", id, i, describeHistory(history))
 	}
 	return nil
+}
+
+// searchSteps ends a search: a correct history takes few steps, but to prove a violation may take forever. A limit in
+// time would fail a correct seed in a process that was paused.
+const searchSteps = 20_000_000
+
+// findsOrder reports whether a search of so many steps finds an order of the history that the model allows.
+func findsOrder(model porcupine.Model, history []porcupine.Operation, steps int) bool {
+	step := model.Step
+	model.Step = func(state, input, output any) (bool, any) {
+		if steps--; steps < 0 {
+			return false, state
+		}
+		return step(state, input, output)
+	}
+	return porcupine.CheckOperations(model, history)
 }
 
 // linkMutations sets prior of every mutation to the seq of the partition's previous one. The log gives the order of
