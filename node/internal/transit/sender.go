@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// horizon is about how long a frame waits behind others, beyond two round trips.
-	horizon = 50 * time.Millisecond
+	// horizon is about how long a frame waits behind others, beyond two round trips. A write waits once on its way to a
+	// follower and once for its ack, and longer whenever another sender takes a share of the link.
+	horizon = 25 * time.Millisecond
 	// step is the least piece. The least window for bulk data has two steps, so that it overflows no switch's queue.
 	step = 4 << 10
 	// leastSmall is the least window for small entries. With less, their receipts would cost noticeable CPU time.
@@ -151,7 +152,7 @@ func (s *Sender) Confirm(at replica.Time, frames uint64) {
 		}
 		expected := 0
 		if took > horizon/2 { // a busy processor delays receipts too, and a smaller window would not help
-			expected = int(min(s.capacity(horizon/2), mostExpected))
+			expected = int(min(s.capacity(horizon), mostExpected))
 		}
 		for i := range s.lanes {
 			s.lanes[i].Release(b.bytes[i])
