@@ -28,8 +28,10 @@ func (c *Core) record(p *partition, r entry.Record) {
 	c.Out.Records = append(c.Out.Records, r)
 	m := mark{position: c.position, p: p, rewrites: p.rewrites}
 	switch r.Kind {
-	case entry.RecordEntry, entry.RecordFlip, entry.RecordJump:
+	case entry.RecordEntry, entry.RecordFlip:
 		m.seq = r.Seq
+	case entry.RecordJump: // it moves the commit point, so it must be durable before any message names that
+		m.seq, p.promisePosition = r.Seq, c.position
 	case entry.RecordPromise:
 		p.promisePosition = c.position
 	default:

@@ -14,9 +14,9 @@ import (
 //
 // Only an opening primary that is alone in its in-sync set jumps, so no other log has to agree with it. All entries of
 // its log are committed once they are durable here. (Rule 7 requires a no-op because other replicas may hold another
-// log.) The primary sends no message of the epoch before the jump. Every replica that enters the in-sync set later has
-// acked an entry above the floor, and so has every later primary. So a log that ends at or below the floor belongs to
-// the chosen copy, or to a copy that no longer counts.
+// log.) The primary sends no message of the epoch before the jump is durable. Every replica that enters the in-sync set
+// later has acked an entry above the floor, and so has every later primary. So a log that ends at or below the floor
+// belongs to the chosen copy, or to a copy that no longer counts.
 //
 // The lost copies may have granted a lease to an earlier primary just before they were lost. No remaining replica knows
 // when that lease ends. So the chosen copy waits as if it had granted the lease itself (rule 12).

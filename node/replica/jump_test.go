@@ -310,3 +310,22 @@ func TestJoinerThatDoesNotRepeatTheJumpFetchesASnapshot(t *testing.T) {
 	require.Empty(t, r.nodes[1].fetches)
 	require.Len(t, r.nodes[2].fetches, 1)
 }
+
+// TestJumpIsNotSentBeforeItIsDurable checks that no joiner learns of a jump that a crash could undo. The joiner could
+// otherwise enter the in-sync set with a commit point that the primary's disk lacks.
+func TestJumpIsNotSentBeforeItIsDurable(t *testing.T) {
+	r := outlived(t)
+	clear(r.cut)
+	n3 := r.nodes[2]
+	n3.unsynced = true
+	r.configure(r.overridden(3))
+	r.settle()
+	n3.core.Step(r.now, &Synced{Position: n3.records}) // the promise
+	r.pass(time.Second)
+	require.Greater(t, n3.core.partitions[0].last, uint64(testFloor))
+	require.Empty(t, r.nodes[0].fetches)
+
+	n3.unsynced = false
+	r.settle()
+	require.Len(t, r.nodes[0].fetches, 1)
+}

@@ -49,7 +49,7 @@ type partition struct {
 	tailExpiresFrom, lastExpiring uint64
 	expiring                      uint64 // last entry of the log after expireKeys last logged an expiry
 
-	promisePosition uint64 // record of the newest promise; the promise is durable once this is synced (rule 5)
+	promisePosition uint64 // record of the newest promise or jump, which is durable once this is synced (rules 5 and 26)
 	restarted       bool   // recovered from disk: must not be the primary again in this epoch (rule 6)
 	complete        bool   // since the start, the log was found to hold everything committed (rule 27)
 	grantUntil      Time   // this replica may have granted leases to another primary until then
@@ -340,7 +340,7 @@ func (c *Core) dropTail(p *partition) {
 	p.tailBase = p.last
 }
 
-// canAck reports whether p's promise is durable. Only then may an ack name its epoch.
+// canAck reports whether p's promise, and any jump after it, is durable. Only then may an ack name its epoch.
 func (c *Core) canAck(p *partition) bool { return p.promisePosition <= c.synced }
 
 func (c *Core) answer(a Answer) {
