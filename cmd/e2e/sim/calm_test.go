@@ -86,10 +86,11 @@ func predictedDrain(c *cluster, begun func()) {
 	const factor = 3
 	slack := 5*time.Second + c.snapshotTakes                           // an estimate counts whole copies
 	spared := int(c.history.installs.Load()-installs) < o.Moved.Copies // some copies have needed no snapshot
+	slower := cut || c.backedUp && rate < 1<<20                        // a backup can take most of a low rate
 	for at, left := range promised {
 		took := o.Ended.Sub(at)
 		faster := spared || at.After(began) && !at.After(throttled.Add(time.Second))
-		c.check(truth, (cut || took <= factor*left+slack) && (faster || left <= factor*took+slack),
+		c.check(truth, (slower || took <= factor*left+slack) && (faster || left <= factor*took+slack),
 			"%v after its start, a drain has announced %v more, and has taken %v", at.Sub(began), left, took)
 	}
 }

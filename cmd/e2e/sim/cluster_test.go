@@ -75,6 +75,7 @@ type cluster struct {
 	snapshotTakes time.Duration // at least, because of the rate limit
 	hotBytes      int64         // written beside the loads and the ledger
 	hasTTL        bool
+	backedUp      bool // continuously
 	readOnly      promise
 	claims        map[string]claim // what commands have promised, by setting
 	eventsLost    bool             // the coordinators were restored

@@ -65,6 +65,7 @@ func (p *protection) startBackup(keep string) {
 	if p.backup != nil {
 		p.backup.end()
 	}
+	p.source.backedUp = true
 	p.keep, p.backup = keep, p.source.startJob(words("backup %s --continuous --every 1m %s", p.target, keep)...)
 }
 
