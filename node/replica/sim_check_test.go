@@ -467,7 +467,8 @@ const searchSteps = 20_000_000
 func findsOrder(model porcupine.Model, history []porcupine.Operation, steps int) bool {
 	step := model.Step
 	model.Step = func(state, input, output any) (bool, any) {
-		if steps--; steps < 0 {
+		steps--
+		if steps < 0 {
 			return false, state
 		}
 		return step(state, input, output)

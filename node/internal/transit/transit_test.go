@@ -62,7 +62,8 @@ func TestWrongEstimateDoesNotFloodAThinLink(t *testing.T) {
 	const rate = 2.5e6
 	calls := 0
 	used, queue := saturate(NewSender(0, time.Millisecond, func(time.Duration) int64 {
-		if calls++; calls%50 == 0 {
+		calls++
+		if calls%50 == 0 {
 			return 1 << 30
 		}
 		return 0
