@@ -145,7 +145,7 @@ func (c *Core) servesWithout(p *partition, desired *ring.Partition, unable func(
 // inDoubt reports whether m holds up commits or is about to. If two nodes fail together, one falls silent first. Its removal
 // would make the partition wait for the other one afterwards.
 func (c *Core) inDoubt(m *member) bool {
-	return c.holdsUp(m) || !m.peer.connected || c.now-max(m.peer.answered, c.awake) > Time(c.cfg.SilentAfter/2)
+	return c.holdsUp(m) || !m.peer.connected || c.now-max(m.peer.lastSign(), c.awake) > Time(c.cfg.SilentAfter/2)
 }
 
 // admit moves a joiner into the in-sync set. If an earlier disk of the joiner's node is in the set, the joiner replaces

@@ -461,12 +461,24 @@ func TestHandoverThatNobodyDecidesIsTakenBack(t *testing.T) {
 	require.Equal(t, "waits", r.get(0, "g", 1), "the handover may have been decided, so a lease is worth nothing")
 	r.settle()
 	require.Equal(t, "g: ok version 0", r.told(0), "every replica has said that it knows no later epoch")
-	r.pass(time.Second)
+	r.pass(askPatience)
 	asked := r.asked(0)
 	require.Equal(t, "p0 epoch 1 primary n1 in sync {n1 n2 n3} joining {} for 1", asked[len(asked)-1])
 	r.configure(r.of(2, []int{0, 1, 2}, nil))
 	r.settle()
 	require.Equal(t, "allowed", r.get(0, "g", 2), "now it cannot be any more")
+}
+
+// On a thin link, the request may not even have left when the partition reopens. If the primary cancelled it then, no
+// handover would ever reach the coordinators.
+func TestReopenedPartitionKeepsItsHandoverWhileTheSuccessorAnswers(t *testing.T) {
+	for cut, want := range map[bool]string{false: "planned handover", true: "n2 did not take over"} {
+		r := mended(t)
+		r.nodes[0].core.Step(r.now, &Release{Epoch: 1})
+		r.cut["n2→n1"] = cut
+		r.pass(askPatience - 2*tickEvery)
+		require.Equal(t, want, r.accept(0).Reason)
+	}
 }
 
 // TestLateHandover checks that a late decision on a handover takes effect, although the partition has served on.

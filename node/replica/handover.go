@@ -24,7 +24,7 @@ type closing struct {
 	to       ring.Replica
 	since    Time
 	stuck    bool // this disk hangs, so the handover does not wait for logged entries
-	aside    bool // this node is sidelined
+	aside    bool // this node is sidelined, so it does not wait either. Retries of their requests find them at the successor
 	reopened bool
 }
 
@@ -111,8 +111,9 @@ func (c *Core) rankOf(m *member) int {
 }
 
 // wishClosing requests the handover once everything logged is committed and answered. If that is not decided in time,
-// it requests a new epoch with the same members, in which the partition is open again. At most one of the two is
-// decided. If a member holds up commits meanwhile, wishClosing first requests its removal.
+// it requests a new epoch with the same members, in which the partition has leases again. At most one of the two is
+// decided. Reopening alone cancels nothing, because the request may still wait for a thin link. If a member holds up
+// commits meanwhile, wishClosing first requests its removal.
 func (c *Core) wishClosing(p *partition) (desired ring.Partition, reason string) {
 	if c.hindered(p) && p.committed < p.last && !p.closing.stuck {
 		if desired, reason = c.wishMembers(p); reason != "" {
@@ -122,9 +123,9 @@ func (c *Core) wishClosing(p *partition) (desired ring.Partition, reason string)
 	desired = p.config.Clone()
 	desired.Released = false
 	switch {
-	case p.closing.reopened || c.now-p.closing.since >= Time(askPatience):
+	case p.closing.reopened && !c.canTake(p, p.closing.to) || c.now-p.closing.since >= Time(askPatience):
 		return desired, fmt.Sprintf("%s did not take over", p.closing.to.Node)
-	case p.applied < p.last && !p.closing.stuck && (!p.closing.aside || c.now-p.closing.since < Time(asideWaits)):
+	case p.applied < p.last && !p.closing.stuck && !p.closing.aside:
 		return desired, ""
 	case c.nearUntil(p) != 0: // rule 39
 		c.tickAt(c.nearUntil(p))

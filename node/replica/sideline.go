@@ -36,9 +36,6 @@ const (
 	// asideAtOnce bounds the handovers that a sidelined primary begins in one tick. Clients wait for this node anyway, so small
 	// groups would only prolong that.
 	asideAtOnce = 512
-	// asideWaits is how long such a handover waits for logged entries. With a very slow disk, they would not be committed
-	// before the partition reopens. Retries of their requests find them at the successor.
-	asideWaits = 400 * time.Millisecond
 	// A sidelined joiner keeps at most Config.MaxTailBytes / sidelinedShare of entries in memory.
 	sidelinedShare = 8
 )

@@ -118,6 +118,44 @@ func TestSidelinedPrimaryHandsOver(t *testing.T) {
 	require.Empty(t, r.nodes[2].changes, "only one copy stays out")
 }
 
+// A second request would wait for the answer to the first, and the partitions with the most writes would move last.
+func TestSidelinedPrimaryDoesNotWaitForItsEntries(t *testing.T) {
+	r := threeOpen(t)
+	r.nodes[0].unsynced = true
+	r.put(0, "w", "k", 1, nil)
+	r.nodes[0].core.Step(r.now, &Release{Epoch: 1})
+	r.pass(2 * tickEvery)
+	require.Empty(t, r.nodes[0].changes, "a fit node answers its writes first")
+
+	r = threeOpen(t)
+	r.nodes[0].unsynced = true
+	r.put(0, "w", "k", 1, nil)
+	r.advise("n1")
+	require.True(t, r.accept(0).Desired.Released)
+	r.nodes[0].unsynced = false
+	r.pass(time.Second)
+	require.Equal(t, "w: unknown", r.told(0), "the client retries")
+	require.Equal(t, r.log(1), r.log(0))
+}
+
+// A node with a thin link gets all answers late. That must not make it doubt the nodes to which it should hand over.
+func TestSidelinedPrimaryHandsOverWhileAnswersAreOnTheirWay(t *testing.T) {
+	for _, progress := range []bool{true, false} {
+		r := threeOpen(t)
+		r.cut["n2→n1"], r.cut["n3→n1"] = true, true
+		r.pass(DefaultConfig().SilentAfter/2 + tickEvery)
+		if progress {
+			r.transit(0, r.now)
+		}
+		r.advise("n1")
+		if !progress {
+			require.Empty(t, r.nodes[0].changes, "both may have failed")
+			continue
+		}
+		require.Equal(t, []ring.Replica{r.nodes[0].replica}, r.accept(0).Desired.Joining)
+	}
+}
+
 // n1 has an old partition map, in which it is still sidelined. The new primary has a newer one, and hands the partition back.
 func TestSidelinedNodeWaitsBeforeItHandsOverAgain(t *testing.T) {
 	r := threeOpen(t)
