@@ -35,12 +35,29 @@ func newChanger(n *Node) *changer {
 	return &changer{node: n, due: make(chan struct{}, 1), waiting: make(map[ring.PartitionID]replica.ChangeRequest)}
 }
 
-// add queues a request. It may be called while any lock is held.
-func (c *changer) add(r *replica.ChangeRequest) {
+// add queues the requests whose CanWait equals canWait. It adds all at once, so that they share a call: a second call
+// would wait for the answer to the first. add may be called while any lock is held.
+func (c *changer) add(requests []replica.ChangeRequest, canWait bool) {
 	c.mu.Lock()
-	c.waiting[r.Desired.ID] = *r
-	c.mu.Unlock()
-	wake(c.due)
+	defer c.mu.Unlock()
+	for i := range requests {
+		if r := &requests[i]; r.CanWait == canWait {
+			c.waiting[r.Desired.ID] = *r
+			wake(c.due)
+		}
+	}
+}
+
+// forget drops the waiting requests that these decisions have outdated. The protocol repeats its requests while a slow
+// call is on its way, and sending them again would delay the next ones.
+func (c *changer) forget(decided []ring.Partition) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range decided {
+		if p := &decided[i]; c.waiting[p.ID].Expected < p.Epoch {
+			delete(c.waiting, p.ID)
+		}
+	}
 }
 
 // take removes and returns the waiting requests, sorted by partition.

@@ -176,12 +176,9 @@ func (e *engine) drain() []replica.Answer {
 	if out.Applies {
 		wake(e.applies)
 	}
-	for i := range out.Changes {
-		if r := &out.Changes[i]; r.CanWait {
-			e.joins.add(r)
-		} else {
-			e.changes.add(r)
-		}
+	if len(out.Changes) > 0 {
+		e.changes.add(out.Changes, false)
+		e.joins.add(out.Changes, true)
 	}
 	e.startLoads()
 	if len(out.Fetches) > 0 {

@@ -208,6 +208,8 @@ func (n *Node) configure(partitions []ring.Partition) {
 		ev.MinInSync, ev.Replicas = int(t.Settings.MinInSync), int(t.Settings.Replicas)
 	}
 	n.engine.step(ev)
+	n.changer.forget(partitions)
+	n.joins.forget(partitions)
 }
 
 // changedPartitions returns the partitions of t whose epoch is not that in old. If the settings have changed, it
