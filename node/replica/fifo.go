@@ -47,8 +47,9 @@ func (f *fifo[T]) cut(i int) {
 	f.items = f.items[:f.head+i]
 }
 
+// release frees the memory of a queue that was long, and is short again.
 func (f *fifo[T]) release() {
-	if f.len() == 0 && cap(f.items) > 64 {
-		f.items, f.head = nil, 0
+	if f.len() <= 16 && cap(f.items) > 64 {
+		f.items, f.head = append([]T(nil), f.items[f.head:]...), 0
 	}
 }

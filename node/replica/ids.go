@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/ring"
 )
 
 // Exactly-once execution (rule 18). Every replica remembers the request IDs of a partition's newest entries, so that
@@ -64,13 +65,11 @@ func (ids *requestIDs) remember(now Time, p *partition, e *entry.Entry) {
 	ids.forgetOld(now, p)
 }
 
-// forgetOld forgets requests that are older than Config.RequestsFor.
+// forgetOld forgets requests that are older than Config.RequestsFor. It keeps the newest few, because a client that
+// seldom uses p knows a commit point from before them. Those of all partitions take at most a quarter of the memory.
 func (ids *requestIDs) forgetOld(now Time, p *partition) {
-	for {
-		oldest, ok := p.requests.recent.peek()
-		if !ok || now-oldest.at <= Time(ids.keptFor) || !ids.forgetOldest(p) {
-			return
-		}
+	recent, least := &p.requests.recent, ids.most/4/ring.MaxPartitions
+	for recent.len() > least && now-recent.at(0).at > Time(ids.keptFor) && ids.forgetOldest(p) {
 	}
 }
 
@@ -150,9 +149,7 @@ func (ids *requestIDs) sweep(now Time, all []*partition) {
 		ids.swept = (ids.swept + 1) % len(all)
 		p := all[ids.swept]
 		r := &p.requests
-		if r.recent.len() > 0 {
-			ids.forgetOld(now, p)
-		}
+		ids.forgetOld(now, p)
 		r.recent.release()
 		if r.index != nil && now-r.usedAt > indexKept {
 			r.index = nil

@@ -72,6 +72,21 @@ func TestRequestsAreRememberedForAWhile(t *testing.T) {
 	require.Len(t, p.requests.index, 31)
 }
 
+// A client that seldom uses a partition misses a few writes of others. Its retry after a handover must still be recognized.
+func TestNewestRequestsOutlastTheirTime(t *testing.T) {
+	c, p, push := remembering(10e9, DefaultConfig().MaxRequests)
+	for n := uint64(1); n <= 1000; n++ {
+		push(n)
+	}
+	c.ids.sweep(c.now.add(time.Hour), c.all)
+	require.Equal(t, uint64(1000-16), p.requests.from)
+	require.Equal(t, 16, c.ids.count)
+	require.Less(t, cap(p.requests.recent.items), 64, "the memory of the others is free")
+	m, ok := p.requests.find(0, testRequest(985))
+	require.True(t, ok)
+	require.Equal(t, uint64(985), m.seq)
+}
+
 func TestRequestsAreBounded(t *testing.T) {
 	c, p, push := remembering(3600e9, 100)
 	for n := uint64(1); n <= 1000; n++ {
