@@ -15,28 +15,37 @@ import (
 	"github.com/kringdb/kring/ring/ringpb"
 )
 
-// changer requests configurations from the coordinators, as the protocol wants them. One call is in progress at a time.
-// It contains everything that was requested since the previous call. A newer request for a partition replaces a waiting
-// one, so there are never more waiting requests than partitions. changer does not retry changes that fail: the protocol
-// requests what it still needs.
+// changer requests configurations from the coordinators, as the protocol wants them. A call contains everything that
+// was requested since the previous one, except for partitions whose call is still in progress. A newer request for a
+// partition replaces a waiting one, so there are never more waiting requests than partitions. changer does not retry
+// changes that fail: the protocol requests what it still needs.
 type changer struct {
 	node *Node
 	due  chan struct{} // capacity 1
 
 	mu      sync.Mutex
 	waiting map[ring.PartitionID]replica.ChangeRequest
+	sent    map[ring.PartitionID]bool // in a call that is in progress
 }
 
-// changeTimeout limits one call, which tries every known coordinator. It is longer than an election of the
-// coordinators.
-const changeTimeout = 3 * time.Second
+const (
+	// changeTimeout limits one call, which tries every known coordinator. It is longer than an election of the
+	// coordinators.
+	changeTimeout = 3 * time.Second
+	// changesApart is how long a call waits for the answer to the previous one. On a thin link, that answer can be
+	// seconds behind a partition map, while the other direction is free.
+	changesApart = 250 * time.Millisecond
+)
 
 func newChanger(n *Node) *changer {
-	return &changer{node: n, due: make(chan struct{}, 1), waiting: make(map[ring.PartitionID]replica.ChangeRequest)}
+	return &changer{
+		node: n, due: make(chan struct{}, 1),
+		waiting: map[ring.PartitionID]replica.ChangeRequest{}, sent: map[ring.PartitionID]bool{},
+	}
 }
 
-// add queues the requests whose CanWait equals canWait. It adds all at once, so that they share a call: a second call
-// would wait for the answer to the first. add may be called while any lock is held.
+// add queues the requests whose CanWait equals canWait. It adds all at once, so that they share a call. It may be
+// called while any lock is held.
 func (c *changer) add(requests []replica.ChangeRequest, canWait bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -60,30 +69,55 @@ func (c *changer) forget(decided []ring.Partition) {
 	}
 }
 
-// take removes and returns the waiting requests, sorted by partition.
+// take removes and returns the requests that may be sent, sorted by partition. The caller must pass them to finish.
 func (c *changer) take() []replica.ChangeRequest {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	batch := make([]replica.ChangeRequest, 0, len(c.waiting))
-	for _, r := range c.waiting {
-		batch = append(batch, r)
+	for id, r := range c.waiting {
+		if !c.sent[id] {
+			batch, c.sent[id] = append(batch, r), true
+			delete(c.waiting, id)
+		}
 	}
-	clear(c.waiting)
 	slices.SortFunc(batch, func(a, b replica.ChangeRequest) int { return cmp.Compare(a.Desired.ID, b.Desired.ID) })
 	return batch
 }
 
+// finish lets the next requests of these partitions leave.
+func (c *changer) finish(batch []replica.ChangeRequest) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range batch {
+		delete(c.sent, batch[i].Desired.ID)
+	}
+	wake(c.due)
+}
+
 // run sends the waiting requests until ctx ends.
-func (c *changer) run(ctx context.Context) {
+func (c *changer) run(ctx context.Context) { c.send(ctx, c.ask) }
+
+// send calls ask for each batch. At most changeTimeout / changesApart calls are in progress.
+func (c *changer) send(ctx context.Context, ask func(context.Context, []replica.ChangeRequest)) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.due:
 		}
-		for batch := c.take(); len(batch) > 0 && ctx.Err() == nil; batch = c.take() {
-			c.ask(ctx, batch)
+		batch := c.take()
+		if len(batch) == 0 {
+			continue
 		}
+		turn, next := context.WithTimeout(ctx, changesApart)
+		calls.Go(func() {
+			defer next()
+			ask(ctx, batch)
+			c.finish(batch)
+		})
+		<-turn.Done()
 	}
 }
 

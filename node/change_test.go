@@ -1,7 +1,11 @@
 package node
 
 import (
+	"context"
+	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,7 +17,6 @@ func changeOf(id ring.PartitionID, expected ring.Epoch) replica.ChangeRequest {
 	return replica.ChangeRequest{Expected: expected, Desired: ring.Partition{ID: id}}
 }
 
-// On a thin link, the answer to a call takes seconds. So a call must not leave with only the first requests of a step.
 func TestChangesOfOneStepShareACall(t *testing.T) {
 	requests := make([]replica.ChangeRequest, 4096)
 	for i := range requests {
@@ -25,6 +28,35 @@ func TestChangesOfOneStepShareACall(t *testing.T) {
 		go c.add(requests, false)
 		<-c.due
 		require.Equal(t, len(requests)-1, len(c.take()))
+	}
+}
+
+func TestLateAnswerHoldsUpOnlyItsOwnPartitions(t *testing.T) {
+	for answerTakes, want := range map[time.Duration][]string{
+		100 * time.Millisecond: {"0s: [0]", "100ms: [0 1 2]"},
+		2 * time.Second:        {"0s: [0]", "250ms: [1 2]", "2s: [0]"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, began, calls := newChanger(nil), time.Now(), make(chan string, 8)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			c.add([]replica.ChangeRequest{changeOf(0, 1)}, false)
+			for id := range ring.PartitionID(3) {
+				time.AfterFunc(time.Duration(id+1)*time.Millisecond, func() { c.add([]replica.ChangeRequest{changeOf(id, 1)}, false) })
+			}
+			c.send(ctx, func(_ context.Context, batch []replica.ChangeRequest) {
+				var ids []ring.PartitionID
+				for i := range batch {
+					ids = append(ids, batch[i].Desired.ID)
+				}
+				calls <- fmt.Sprintf("%v: %v", time.Since(began), ids)
+				time.Sleep(answerTakes)
+			})
+			require.Len(t, calls, len(want))
+			for _, call := range want {
+				require.Equal(t, call, <-calls)
+			}
+		})
 	}
 }
 
