@@ -50,7 +50,7 @@ func TestLateAnswerHoldsUpOnlyItsOwnPartitions(t *testing.T) {
 					ids = append(ids, batch[i].Desired.ID)
 				}
 				calls <- fmt.Sprintf("%v: %v", time.Since(began), ids)
-				time.Sleep(answerTakes)
+				time.Sleep(answerTakes) //nolint:forbidigo // the call takes this long, in virtual time
 			})
 			require.Len(t, calls, len(want))
 			for _, call := range want {
