@@ -47,6 +47,7 @@ type throttle struct {
 	share      float64         // from throttleFloor to 1
 	creeping   bool            // it was too high during the present moves
 	cutting    bool            // the last step was a cut
+	lowest     bool            // the share has reached throttleFloor, and has not doubled since
 	resume     float64         // the share after the first of the last cuts in a row; 0: a return to it has failed
 	watching   bool            // at the last look, the throttle was on and there were clients
 	throttling bool            // and there were moves
@@ -141,18 +142,19 @@ func (g *throttle) noteCut(cuts bool) {
 // this leader knows no usual p99 yet, the first share must do.
 //
 // Latency that stays high at the lowest share comes from the clients' own load, and only the moves can end it. So it replaces all
-// earlier figures, and the share starts again.
+// earlier figures, and the share starts again. Each pause of that load raises the share a little, so it counts as the lowest
+// until it has doubled.
 func (g *throttle) learn(l throttleLook) {
 	g.forget(l)
-	lowest := g.throttling && g.share == throttleFloor
-	innocent := !l.moving || lowest || g.throttling && len(g.calm) == 0
+	g.lowest = g.throttling && (g.share == throttleFloor || g.lowest && g.share < 2*throttleFloor)
+	innocent := !l.moving || g.lowest || g.throttling && len(g.calm) == 0
 	if !innocent || l.clients() < throttleRequests/2 || g.calmSince.IsZero() {
 		g.calmSince = l.now
 	}
 	if l.now.Sub(g.calmSince) < latencyWindow {
 		return
 	}
-	if lowest && l.settings.GetP99Micros() == 0 {
+	if g.lowest && l.settings.GetP99Micros() == 0 {
 		g.calm, g.creeping = nil, false
 	}
 	g.calm, g.calmSince, g.calmLoad = append(g.calm, l.recent.p99), l.now, l.clients()

@@ -341,3 +341,21 @@ func TestThrottleUndoesOnlyCutsThatHaveNotHelped(t *testing.T) {
 		require.InDelta(t, 0.7*harmless, mean(p.run(10*time.Second)), 0.3*harmless)
 	}
 }
+
+// Another client fills a link with large values, and pauses between them. Each pause lifts the share off its floor.
+func TestThrottleLearnsLatencyThatComesAndGoes(t *testing.T) {
+	for _, period := range []int64{4, 5, 6} {
+		p := newPlant(400, func(float64) float64 { return 10 })
+		p.run(time.Minute)
+		p.p99 = func(float64) float64 { return map[bool]float64{true: 10, false: 300}[p.now.Unix()%period < 2] }
+		p.moving = true
+		p.run(time.Minute)
+		require.Greater(t, mean(p.run(time.Minute)), 0.5, "a pause every %d s", period)
+	}
+
+	p := newPlant(400, func(moved float64) float64 { return 10 + 20*moved/0.03 })
+	p.run(time.Minute)
+	p.moving = true
+	p.run(time.Minute)
+	require.Less(t, mean(p.run(5*time.Minute)), 0.05, "moves that cause the latency stay slow")
+}
