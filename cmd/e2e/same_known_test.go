@@ -34,7 +34,7 @@ func (d *difference) explains(request, was, now, change string) bool {
 // knownDifferences lists all differences from a release. Keep each entry so narrow that it hides no other change.
 var knownDifferences = []difference{
 	{
-		section: unreleased, words: "a 412 also has each key's TTL", reason: "programs ignore fields that they do not know",
+		section: "0.11.0", words: "a 412 also has each key's TTL", reason: "programs ignore fields that they do not know",
 		request: `current=`, change: `keys.*\.(ttl|expires|meta|meta_base64)\b[^:]*: absent`,
 	},
 	{
