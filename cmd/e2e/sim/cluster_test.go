@@ -30,6 +30,10 @@ type shape struct {
 	OutAfter                                   time.Duration // 0: the default
 	RaftEntries                                uint64        // between two snapshots of a coordinator; 0: the default, which no run reaches
 	ReadTakes                                  time.Duration // from a node's tables and value files; 0: all data is in memory
+
+	Measured      bool          // the nodes have the sizes of real ones, and their disks cannot lose power
+	GatewayMemory int64         // 0: 256 MiB
+	Distance      time.Duration // the round trip between the third zone and the others
 }
 
 func (w *world) randomShape() shape {
@@ -119,6 +123,9 @@ func (c *cluster) add(role identity.Role) *server {
 	s := &server{machine: &machine{ip: c.newAddress()}, cluster: c, id: fmt.Sprintf("%.1s%d", role, c.named[role]), role: role}
 	if c.shape.Zones > 0 {
 		s.zone = zoneName((c.named[role] - 1) % c.shape.Zones)
+	}
+	if s.zone == zoneName(2) {
+		c.network.Slow(s.ip, c.shape.Distance/2)
 	}
 	s.disk.readsSlowBy.Store(int64(c.shape.ReadTakes))
 	s.emptyDisk()

@@ -38,6 +38,8 @@ type disk struct {
 	hangs, fails atomic.Bool
 	taken        atomic.Int64 // bytes of other programs
 	volume       volume.Volume
+
+	readBytes, writtenBytes atomic.Int64 // see countingFS
 }
 
 // before is called for each operation of p on its disk. It delays the operation, and returns its error.

@@ -46,6 +46,7 @@ type outcome struct {
 	Counts     map[string]int // by "fault kill", "operation drain", …
 	Simulated  time.Duration
 	Figures    []string
+	Costs      []costRow
 	Paths      []string       // that the run has taken
 	Thresholds map[string]int // that the seed has shrunk
 
@@ -60,13 +61,14 @@ func simulate(t *testing.T, seed uint64, scenario func(*world), flags ...string)
 	if *childDir != "" {
 		inBubble(t, func() int { return runWorld(seed, *childDir, scenario) })
 	}
-	dir, err := filepath.Abs(filepath.Join(*reports, fmt.Sprint("sim-", t.Name(), "-", seed)))
+	dir, err := filepath.Abs(filepath.Join(*reports, fmt.Sprint("sim-", strings.ReplaceAll(t.Name(), "/", "-"), "-", seed)))
 	err = errors.Join(err, os.RemoveAll(dir), os.MkdirAll(dir, 0o750))
 	if err != nil {
 		return o, err
 	}
 	child := exec.CommandContext(t.Context(), os.Args[0], append([]string{
-		"-test.run=^" + t.Name() + "$", fmt.Sprint("-seed=", seed), "-seeds=1", "-child=" + dir, "-only=" + *only, "-profile=" + *profile, "-defect=" + *defect,
+		"-test.run=^" + strings.ReplaceAll(t.Name(), "/", "$/^") + "$",
+		fmt.Sprint("-seed=", seed), "-seeds=1", "-child=" + dir, "-only=" + *only, "-profile=" + *profile, "-defect=" + *defect,
 		"-known=" + *known, "-shrink=" + *shrink, fmt.Sprint("-debug=", *debug),
 	}, flags...)...)
 	child.Env = []string{"GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=8GiB", "GODEBUG=tracebacklabels=1", "TMPDIR=" + filepath.Join(dir, "files")}

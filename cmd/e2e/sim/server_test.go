@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -83,6 +84,9 @@ func (s *server) trouble() (end func()) {
 // emptyDisk gives a stopped member a new disk.
 func (s *server) emptyDisk() {
 	s.dir, s.files, s.store = need(os.MkdirTemp(s.cluster.dir, s.id+"-")), vfs.NewCrashableMem(), ""
+	if s.cluster.shape.Measured { // the other kind copies a whole file at each sync
+		s.files = vfs.NewMem()
+	}
 }
 
 // start starts the member, and keeps it running. It does not wait.
@@ -224,8 +228,12 @@ func (s *server) opener(p *process) func() (*member.Member, error) {
 				return replica.Time(time.Since(c.began)) + 1
 			},
 		}
+		if c.shape.Measured {
+			config.MemoryBytes, config.StoreSizes, config.FS = 2<<30, measuredSizes, countingFS{config.FS, &s.disk}
+		}
 		return func() (*member.Member, error) { return member.NewNode(config) }
 	default:
+		common.MemoryBytes = cmp.Or(c.shape.GatewayMemory, common.MemoryBytes)
 		config := member.GatewayConfig{Common: common, HTTP: member.HTTP{
 			Listen: s.address(httpPort), Redis: member.Redis{Listen: s.address(redisPort)}, Zone: s.zone,
 			MaxValueBytes: c.shape.MaxValueBytes,

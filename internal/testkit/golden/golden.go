@@ -13,6 +13,9 @@ import (
 
 var rewrite = flag.Bool("rewrite", false, "replace the output in the transcripts")
 
+// Rewriting reports whether Compare replaces its file.
+func Rewriting() bool { return *rewrite }
+
 // Scripts runs each file that matches pattern as a subtest. In such a file, a line that begins with "> " is a command, and the
 // indented lines are the output. start returns the function that runs a command. That function writes its output to out.
 func Scripts(t *testing.T, pattern string, start func(t *testing.T, out *strings.Builder) (run func(command string))) {

@@ -87,7 +87,10 @@ func (n *Network) Isolate(ip netip.Addr) (mend func()) {
 	return func() { in(); out() }
 }
 
-// Slow delays each message to and from an address, until mend is called.
+// SetLatency changes the time that each message takes.
+func (n *Network) SetLatency(latency time.Duration) { n.change(func() { n.latency = latency }) }
+
+// Slow delays each message between an address and the others, until mend is called.
 func (n *Network) Slow(ip netip.Addr, by time.Duration) (mend func()) {
 	n.change(func() { n.slow[ip] += by })
 	return func() { n.change(func() { n.slow[ip] -= by }) }
@@ -107,6 +110,9 @@ func (n *Network) isCut(from, to netip.Addr) bool {
 }
 
 func (n *Network) delay(from, to netip.Addr) time.Duration {
+	if from == to {
+		return n.latency
+	}
 	return n.latency + n.slow[from] + n.slow[to]
 }
 
