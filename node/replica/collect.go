@@ -30,6 +30,7 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 	if q.messagesFirst {
 		room = q.collectMessages(f, room, &link)
 	}
+	served := due[:0] // they have more to send, and go to the back of the queue, so that partitions take turns
 	for i, p := range due {
 		if room <= 0 {
 			q.due = append(q.due, due[i:]...)
@@ -57,7 +58,7 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 		used, err := c.collectAppend(p, m, f, min(room, link.left(kind)), allowance)
 		if err != nil {
 			m.due = true
-			q.due = append(q.due, due[i:]...)
+			q.due = append(append(q.due, due[i:]...), served...)
 			clear(due)
 			q.spare = due[:0]
 			return false, err
@@ -70,9 +71,10 @@ func (c *Core) Collect(now Time, to ring.Replica, f *Frame) (more bool, err erro
 		m.spend(p, m.next-before)
 		if m.next <= p.last && !m.inFlight && !m.windowShut() {
 			m.due = true // did not fit
-			q.due = append(q.due, p)
+			served = append(served, p)
 		}
 	}
+	q.due = append(q.due, served...)
 	clear(due)
 	q.spare = due[:0]
 	roomLeft := min(room, link.left(trafficJoiner), link.left(trafficLarge)) > 0
@@ -180,6 +182,7 @@ func (c *Core) collectAppend(p *partition, m *member, f *Frame, room int, allowa
 	}
 	m.next += uint64(len(a.Entries))
 	m.ahead += used
+	m.lastSent = c.now
 	m.inFlight = m.probing || m.needsSnapshot
 	if m.probing || m.match+1 == m.next-uint64(len(a.Entries)) {
 		m.progress = c.now // no older entry is unacked, so the wait for an ack starts here

@@ -41,7 +41,7 @@ type rigNode struct {
 
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, now: Time(time.Hour), cut: make(map[string]bool)}
-	w := &world{profile: profile{partitions: 1}}
+	w := &world{profile: profile{partitions: 2}}
 	for i := range 3 {
 		n := &rigNode{replica: ring.Replica{Node: ring.NodeID(fmt.Sprintf("n%d", i+1)), Store: ring.StoreID(i + 1)}}
 		n.disk = newSimDisk(w)

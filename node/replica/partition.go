@@ -131,6 +131,7 @@ type member struct {
 	lease         Time   // granted until
 	barrier       uint64 // newest acked one
 	barrierSent   uint64
+	lastSent      Time   // when it last had its turn on the link
 	progress      Time   // when match last rose, or the entry after it was last sent
 	crossing      Time   // the last tick at which that entry was in transit
 	repeated      bool   // that entry has arrived without an ack, and was sent again

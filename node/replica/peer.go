@@ -24,7 +24,7 @@ type peer struct {
 	leaving   bool        // by its last beacon
 	delays    peerDelays
 	transit   Transit
-	queue     Time // as of the last tick: how long the oldest entry has waited for room on the link
+	queue     Time // as of the last tick: the longest time for which a partition has waited for its turn on the link
 	demand    demand
 
 	nearSource nearSource

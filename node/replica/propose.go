@@ -127,9 +127,9 @@ func (c *Core) refusal(p *partition, ev *Propose) (Answer, bool) {
 	if !ev.writes() {
 		return c.cannotLog(p)
 	}
-	if q := p.fullLink(ev, c.now); q != nil {
+	if q, delay := p.fullLink(ev, c.now); q != nil {
 		reason := fmt.Sprintf("the network link to node %s is full: send fewer large values, or allow more time", q.replica.Node)
-		return Answer{Verdict: Busy, Reason: reason, RetryAfter: time.Duration(q.queue / 2)}, true
+		return Answer{Verdict: Busy, Reason: reason, RetryAfter: time.Duration(delay / 2)}, true
 	}
 	return c.cannotWrite(p)
 }

@@ -180,23 +180,32 @@ func (m *member) inTransit(cfg *Config) bool {
 	return q.lastSign()-q.answered > Time(cfg.ResendAfter)
 }
 
-// noteQueue raises the peer's queue to the time for which m's next entry has waited for room.
-func (m *member) noteQueue(p *partition, now Time) {
+// queueDelay returns the time for which m's next entry has waited for room.
+func (m *member) queueDelay(p *partition, now Time) Time {
 	if m.inSync && m.peer.transit.Oldest != 0 && p.tailBase < m.next && m.next <= p.last {
 		if logged := p.tail.at(int(m.next - p.tailBase - 1)).loggedAt; logged != 0 {
-			m.peer.queue = max(m.peer.queue, now-logged)
+			return now - logged
 		}
 	}
+	return 0
+}
+
+// noteQueue raises the peer's queue to the time for which p has waited for its turn.
+func (m *member) noteQueue(p *partition, now Time) {
+	m.peer.queue = max(m.peer.queue, min(m.queueDelay(p, now), now-m.lastSent))
 }
 
 // fullLink returns a follower for whose link a large write would wait over half of the time that it has left, or nil.
-func (p *partition) fullLink(ev *Propose, now Time) *peer {
+// The write waits for its partition's turn and backlog, but not for the backlogs of other partitions.
+func (p *partition) fullLink(ev *Propose, now Time) (q *peer, delay Time) {
 	for i := range p.members {
-		if m := &p.members[i]; m.inSync && m.peer.queue > (ev.Deadline-now)/2 && ev.Entry.EncodedBytes() >= bulkBytes {
-			return m.peer
+		m := &p.members[i]
+		delay := max(m.peer.queue, m.queueDelay(p, now))
+		if m.inSync && delay > (ev.Deadline-now)/2 && ev.Entry.EncodedBytes() >= bulkBytes {
+			return m.peer, delay
 		}
 	}
-	return nil
+	return nil, 0
 }
 
 // Crossing reports whether messages to or from a partition's primary are delayed by a link that makes progress.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/txn"
+	"github.com/kringdb/kring/ring"
 )
 
 func (r *rig) putSize(token string, size int, timeout time.Duration) {
@@ -113,4 +114,47 @@ func TestMessagesPassALargeOneOfAnotherTransaction(t *testing.T) {
 	require.Equal(t, []*txn.Message{other}, collect(Room{Small: 1000}))
 	require.Equal(t, []*txn.Message{large, same}, collect(Room{Small: 1000, Bulk: 1 << 20}), "the repetition is dropped")
 	require.Zero(t, q.messageBytes)
+}
+
+func TestPartitionsTakeTurnsOnAFullLink(t *testing.T) {
+	for _, size := range []int{100, bulkBytes} {
+		r := threeOpen(t)
+		quiet := r.partition(1, 0)
+		quiet.ID = 1
+		r.configure(quiet)
+		r.pass(2 * time.Second)
+		r.room = &Room{}
+		for range 100 {
+			r.putSize("backlog", size, time.Minute)
+		}
+		r.transit(r.now, 0)
+		r.pass(3 * time.Second)
+		primary := r.nodes[0].core
+		turn := func() (served ring.PartitionID) {
+			for _, follower := range r.nodes[1:] {
+				f := Frame{Room: &Room{Small: 1, Bulk: 1}}
+				_, err := primary.Collect(r.now, follower.replica, &f)
+				require.NoError(t, err)
+				require.Len(t, f.Appends, 1)
+				served = f.Appends[0].Partition
+			}
+			return served
+		}
+		writeQuiet := func(size int) {
+			primary.Step(r.now, &Propose{
+				Token: "quiet", Partition: 1, Epoch: 1, Deadline: r.now.add(5 * time.Second),
+				Entry: &entry.Entry{Op: entry.OpPut, Key: []byte("k"), Value: make([]byte, size)},
+			})
+			r.settle()
+		}
+		writeQuiet(bulkBytes)
+		require.Equal(t, "quiet: busy", r.told(0), "no partition has had a turn for 3 s")
+
+		turn()
+		r.pass(tickEvery)
+		r.putSize("behind the backlog", bulkBytes, 5*time.Second)
+		writeQuiet(size)
+		require.Equal(t, "behind the backlog: busy", r.told(0))
+		require.Equal(t, []ring.PartitionID{0, 1, 0, 0}, []ring.PartitionID{turn(), turn(), turn(), turn()})
+	}
 }
