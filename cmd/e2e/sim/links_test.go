@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/ring"
@@ -75,10 +77,48 @@ func (w *world) fillLinks() {
 		c.await(s.id+" has copies", c.ofNode(s, func(n *api.Node) bool { return n.Copies == 0 }).err)
 		c.awaitRest()
 	})
+	c.checkNoAlarm()
+}
+
+func (c *cluster) checkNoAlarm() {
 	for _, e := range need(get[api.Events](c, api.EventsPath)).Events {
 		alarm := e.Type == "node_down" || e.Type == "sidelined" || strings.Contains(e.Text, "does not answer") ||
 			strings.Contains(e.Text, "syncs nothing")
 		c.check(truth, !alarm, "all hosts and links are healthy, but: %s", e.Text)
+	}
+}
+
+// A link retains its window through a pause. If it has lost most of its bandwidth meanwhile, no copy may leave.
+func TestLinksThatSlowDownWhileIdleCostNoCopy(t *testing.T) {
+	for name, link := range map[string]struct {
+		roundTrip time.Duration
+		rate      int64
+	}{"near": {0, 2e6 / 8}, "distant": {70 * time.Millisecond, 5e6 / 8}} {
+		t.Run(name, func(t *testing.T) {
+			o, err := simulate(t, 1, func(w *world) {
+				w.network.SetLatency(100*time.Microsecond + link.roundTrip/2)
+				c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 8, Replicas: 3, MinInSync: 2})
+				config := c.clientConfig()
+				config.Timeout = time.Minute
+				var writer *client.Client
+				c.outside(func() { writer = need(client.Open(context.Background(), config)) })
+				write := func() (r client.Result) {
+					c.outside(func() { r = need(writer.Put(context.Background(), []byte("large"), make([]byte, 1<<20))) })
+					return r
+				}
+				write()
+				before := write()
+				for _, s := range c.of(identity.Node) {
+					c.network.Limit(s.ip, link.rate)
+				}
+				c.sleep(10 * time.Second)
+				write()
+				c.check(safety, write().Epoch == before.Epoch, "the partition has changed")
+				c.checkNoAlarm()
+			})
+			require.NoError(t, err)
+			require.Empty(t, o.Violations, o.dir)
+		})
 	}
 }
 

@@ -25,19 +25,37 @@ const (
 	longestPiece = 384 << 10
 	// mostExpected bounds a window that rests on TCP's estimate, because TCP may end at a proxy before a thin link.
 	mostExpected = 1 << 20
-	// An idle link measures its round trip every probeEvery. A full one empties its queue for that after drainAfter.
-	probeEvery = 2 * time.Second
-	drainAfter = 10 * time.Second
+	// An idle link may have become slower, and then takes long to deliver a large window. So it retains only what saves
+	// round trips: what retainedRate delivers in one, and at most maxRetained, which fits the default largest value.
+	retainedRate = 250e6 // bytes a second
+	maxRetained  = 1<<20 + 64<<10
+	// A retained window is sent in retainedPieces, so that a link that has become slower still shows progress.
+	retainedPieces = 32
+	// An idle link measures its round trip every probeEvery. A full one must empty its queue for that. It does so if it
+	// has no measurement from the last drainAfter, or if all receipts have been late for maxLateTime. Drains are at
+	// least drainAfter apart, because a probe takes the queues of other senders for distance.
+	probeEvery  = 2 * time.Second
+	drainAfter  = 10 * time.Second
+	maxLateTime = 250 * time.Millisecond
 )
 
 // lane is the window for one kind of data.
 type lane struct {
 	flow.Window
 	unasked int // bytes since the last request for a receipt
+	// retained is the highest limit since the last late receipt, up to Sender.retainable. The Window itself remembers
+	// only the last second.
+	retained int
 }
 
+func (l *lane) limit(now time.Duration) int { return max(l.Limit(now), l.retained) }
+
+func (l *lane) room(now time.Duration) int { return l.limit(now) - l.InFlight() }
+
 // portion is how much one frame carries, and how much one receipt covers.
-func (l *lane) portion(now time.Duration) int { return max(l.Limit(now)/4, l.Least/2) }
+func (l *lane) portion(now time.Duration) int {
+	return max(l.Limit(now)/4, l.retained/retainedPieces, l.Least/2)
+}
 
 // batch is the frames that one receipt will confirm.
 type batch struct {
@@ -61,9 +79,12 @@ type Sender struct {
 	unfinished replica.Time // when the frame in pieces was collected; 0: none
 	pending    []batch
 	full       bool // data waits for a receipt
+	retainable int  // bytes, for the present round trip
 	draining   bool
 	probed     time.Duration
-	confirmed  replica.Time // when the last receipt came
+	nextDrain  time.Duration // the earliest time for it
+	lateSince  time.Duration // all receipts since then were late; 0: the last one was on time
+	confirmed  replica.Time  // when the last receipt came
 }
 
 // NewSender returns the state of a new stream. capacity returns the bytes that TCP expects to deliver in a time, or 0.
@@ -75,10 +96,25 @@ func NewSender(now replica.Time, roundTrip time.Duration, capacity func(time.Dur
 }
 
 func (s *Sender) setRoundTrip(now, roundTrip time.Duration) {
-	s.probed, s.draining = now, false
+	s.retainable = int(min(retainedRate*roundTrip.Seconds(), maxRetained))
 	for i := range s.lanes {
-		s.lanes[i].Span = horizon + 2*roundTrip
+		l := &s.lanes[i]
+		l.Span, l.retained = horizon+2*roundTrip, min(l.retained, s.retainable)
 	}
+	s.probed, s.draining = now, false
+}
+
+// needsDrain reports whether a full link must measure its round trip.
+func (s *Sender) needsDrain(now time.Duration) bool {
+	late := s.lateSince != 0 && time.Duration(s.confirmed)-s.lateSince > maxLateTime
+	return now >= s.nextDrain && (late || now-s.probed > drainAfter)
+}
+
+// Limits returns how many bytes of small and of bulk data may be in flight.
+func (s *Sender) Limits(at replica.Time) (smallBytes, bulkBytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.lanes[small].limit(time.Duration(at)), s.lanes[bulk].limit(time.Duration(at))
 }
 
 // Room returns how many bytes of small and of bulk data the next frame may have. An append or a message above whole
@@ -89,11 +125,11 @@ func (s *Sender) Room(at replica.Time) (smallBytes, bulkBytes, whole int) {
 	now := time.Duration(at)
 	var room [2]int
 	for i := range s.lanes {
-		if l := &s.lanes[i]; l.Room(now) > 0 && !s.draining {
-			room[i] = min(max(l.Room(now), step), l.portion(now), longestPiece)
+		if l := &s.lanes[i]; l.room(now) > 0 && !s.draining {
+			room[i] = min(max(l.room(now), step), l.portion(now), longestPiece)
 		}
 	}
-	return room[small], room[bulk], min(s.lanes[bulk].Limit(now), longestPiece)
+	return room[small], room[bulk], min(max(s.lanes[bulk].Limit(now), s.lanes[bulk].portion(now)), longestPiece)
 }
 
 // Frame describes the next frame of the stream.
@@ -121,8 +157,10 @@ func (s *Sender) Send(at replica.Time, f Frame) (ask bool) {
 		l.unasked += bytes
 		b.bytes[i], b.marks[i] = l.unasked, l.Send(now, bytes)
 		inFlight += l.InFlight()
-		shut := l.Room(now) <= 0
-		s.draining = s.draining || shut && now-s.probed > drainAfter
+		shut := l.room(now) <= 0
+		if shut && s.needsDrain(now) {
+			s.draining, s.nextDrain = true, now+drainAfter
+		}
 		ask = ask || l.unasked >= l.portion(now) || l.unasked > 0 && shut
 	}
 	b.probe = inFlight < step
@@ -147,6 +185,7 @@ func (s *Sender) Confirm(at replica.Time, frames uint64) {
 	for ; n < len(s.pending) && s.pending[n].through <= frames; n++ {
 		b := &s.pending[n]
 		took := now - b.marks[small].At
+		late := took > s.lanes[small].Span
 		if b.probe || horizon+2*took <= s.lanes[small].Span {
 			s.setRoundTrip(now, took)
 		}
@@ -155,9 +194,17 @@ func (s *Sender) Confirm(at replica.Time, frames uint64) {
 			expected = int(min(s.capacity(horizon), mostExpected))
 		}
 		for i := range s.lanes {
-			s.lanes[i].Release(b.bytes[i])
-			s.lanes[i].Delivered(now, b.marks[i], b.bytes[i])
-			s.lanes[i].Raise(now, b.marks[i], expected)
+			l := &s.lanes[i]
+			l.Release(b.bytes[i])
+			l.Delivered(now, b.marks[i], b.bytes[i])
+			l.Raise(now, b.marks[i], expected)
+			if late || l.Limit(now) > l.retained {
+				l.retained = min(l.Limit(now), s.retainable)
+			}
+		}
+		s.lateSince = cmp.Or(s.lateSince, now)
+		if !late {
+			s.lateSince = 0
 		}
 	}
 	s.pending = slices.Delete(s.pending, 0, n)

@@ -41,20 +41,20 @@ func carries(rate float64) func(time.Duration) int64 {
 }
 
 func TestLateReceiptsShrinkOnlyTheWindowOfAThinLink(t *testing.T) {
-	roundTripsForAValue := func(rate float64) (trips int) {
+	limit := func(rate float64) int {
 		s, now := NewSender(0, time.Millisecond, carries(rate)), replica.Time(1)
-		for left := 1 << 20; left > 0; trips++ {
+		for range 5 { // after that, the sender would measure the round trip
 			for _, bytes, _ := s.Room(now); bytes > 0; _, bytes, _ = s.Room(now) {
 				s.Send(now, Frame{Bulk: bytes, Collected: now})
-				left -= bytes
 			}
 			now += replica.Time(2 * horizon)
 			s.Confirm(now, s.frames)
 		}
-		return trips
+		_, bytes := s.Limits(now)
+		return bytes
 	}
-	assert.Equal(t, 8, roundTripsForAValue(1e9), "it doubles from 8 KiB")
-	assert.Greater(t, roundTripsForAValue(100e3), 30)
+	assert.Equal(t, 256<<10, limit(1e9), "it doubles from 8 KiB")
+	assert.Less(t, limit(100e3), 24<<10)
 }
 
 // A token bucket passes a burst at once, so TCP's estimate is far too high whenever a thin link has been idle briefly.
@@ -129,4 +129,81 @@ func FuzzJoin(f *testing.F) {
 			require.Equal(t, string(entry), string(whole.Appends[0].Entries[0]))
 		}
 	})
+}
+
+// path is a link without a limit on its bandwidth.
+type path struct {
+	*Sender
+	now       replica.Time
+	roundTrip time.Duration
+	maxFrame  int
+}
+
+func newPath(roundTrip time.Duration) *path {
+	return &path{Sender: NewSender(0, roundTrip, carries(0)), now: 1, roundTrip: roundTrip}
+}
+
+// deliver returns the number of round trips that so many bytes of bulk data take.
+func (p *path) deliver(bytes int) (roundTrips int) {
+	for p.maxFrame = 0; bytes > 0; roundTrips++ {
+		for room := 1; room > 0 && bytes > 0; bytes -= room {
+			_, room, _ = p.Room(p.now)
+			room = min(room, bytes)
+			p.maxFrame = max(p.maxFrame, room)
+			p.Send(p.now, Frame{Bulk: room, Collected: p.now, Empty: room == 0, Full: room < bytes})
+		}
+		p.now += replica.Time(p.roundTrip)
+		p.Confirm(p.now, p.frames)
+	}
+	return roundTrips
+}
+
+// idle sends only beacons for a minute.
+func (p *path) idle() {
+	for range 60 {
+		p.Send(p.now, Frame{})
+		p.Confirm(p.now+replica.Time(p.roundTrip), p.frames)
+		p.now += replica.Time(time.Second)
+	}
+}
+
+func TestIdleLinkRetainsItsWindow(t *testing.T) {
+	for _, roundTrip := range []time.Duration{5 * time.Millisecond, 70 * time.Millisecond, 300 * time.Millisecond} {
+		for _, size := range []int{20 << 10, 100_000, 256 << 10, 1<<20 + 100} {
+			p := newPath(roundTrip)
+			p.deliver(size)
+			p.deliver(size)
+			for range 8 {
+				p.idle()
+				p.deliver(2 * step) // a smaller value says nothing about the bandwidth
+				p.idle()
+				require.Equal(t, 1, p.deliver(size), "%v, %d bytes", roundTrip, size)
+				require.LessOrEqual(t, p.maxFrame, 40<<10, "a link that has become slower must show progress")
+			}
+		}
+	}
+}
+
+func TestRetainedWindowIsBounded(t *testing.T) {
+	for roundTrip, want := range map[time.Duration]int{200 * time.Microsecond: 50_000, 70 * time.Millisecond: maxRetained} {
+		p := newPath(roundTrip)
+		p.deliver(64 << 20)
+		p.idle()
+		_, limit := p.Limits(p.now)
+		require.Equal(t, want, limit)
+
+		p.roundTrip = 10 * time.Second // the link has become slow
+		p.deliver(40 << 10)
+		_, limit = p.Limits(p.now)
+		require.Less(t, limit, 3*step)
+	}
+}
+
+func TestWindowRecoversFromALongerRoundTrip(t *testing.T) {
+	for _, roundTrip := range []time.Duration{40 * time.Millisecond, 100 * time.Millisecond, 300 * time.Millisecond} {
+		p := newPath(2 * time.Millisecond)
+		p.deliver(100_000)
+		p.roundTrip = roundTrip
+		require.LessOrEqual(t, p.deliver(4<<20), 13+int(maxLateTime/roundTrip), roundTrip)
+	}
 }
