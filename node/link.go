@@ -164,6 +164,9 @@ func (l *link) connect(ctx context.Context) error {
 	began := time.Now()
 	hello, err := l.introduce(stream)
 	hang.Stop()
+	if hello.GetQuickAcks() {
+		err = l.loss.expectQuickAcks()
+	}
 	if err != nil {
 		return err
 	}

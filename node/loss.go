@@ -10,12 +10,11 @@ import (
 
 	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/internal/socket"
-	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/ring"
 )
 
-// lossMeter measures the packet loss of a link. Most losses delay no ack noticeably, and a few delay it by 200 ms. So delays alone
-// show a lossy link only after a long time. The kernel counts every loss.
+// lossMeter measures the packet loss of a link. Most losses delay no ack noticeably, and a few delay it by a
+// retransmission timeout. So delays alone show a lossy link only after a long time. The kernel counts every loss.
 type lossMeter struct {
 	mu         sync.Mutex
 	conn       net.Conn // the newest one; nil: none
@@ -36,6 +35,13 @@ func (m *lossMeter) capacity(span time.Duration) int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return socket.Capacity(socket.Of(m.conn), span)
+}
+
+// expectQuickAcks is flow.ExpectQuickAcks for the newest connection.
+func (m *lossMeter) expectQuickAcks() error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return flow.ExpectQuickAcks(m.conn)
 }
 
 // take returns the lost segments since the last call, per million that were sent. The result is at least 1; 0: not known.
@@ -62,8 +68,4 @@ func (e *engine) takeLosses() map[ring.NodeID]uint32 {
 		losses[l.peer.Node] = l.loss.take()
 	}
 	return losses
-}
-
-func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	return system.Dial(ctx, address)
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/transit"
 	"github.com/kringdb/kring/node/replica"
@@ -157,7 +158,7 @@ func takeFrame(n *Node, from ring.Replica, boot uint64, in *kringv1.PeerFrame) e
 func (n *Node) hello() *kringv1.Hello {
 	return &kringv1.Hello{
 		ClusterId: n.clusterID(), Replica: ringpb.FromReplica(n.self()), BootCount: n.boot(),
-		LeaseNanos: int64(n.cfg.Lease), Drift: n.cfg.Drift, Receipts: true,
+		LeaseNanos: int64(n.cfg.Lease), Drift: n.cfg.Drift, Receipts: true, QuickAcks: flow.QuickAcks(),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/flow"
 	"github.com/kringdb/kring/node/internal/backup"
 	"github.com/kringdb/kring/node/internal/feed"
 	"github.com/kringdb/kring/node/internal/fence"
@@ -31,7 +32,7 @@ func (n *Node) createSideJobs() {
 		Abilities: n.abilities.Abilities,
 	}
 	n.usage = &usage.Server{Host: h, Draining: n.draining.Load}
-	n.relay = &relay.Server{Host: h, Dial: dialTCP, Go: n.receiving.Go, Parting: n.parting}
+	n.relay = &relay.Server{Host: h, Dial: flow.TCP(), Go: n.receiving.Go, Parting: n.parting}
 	n.meter = survey.NewMeter(n.partitionCount)
 	n.surveyor, n.accounts = newSurveyor(n), newAccounts(n)
 	n.engine.feeds = feed.Server{Host: h, Go: n.receiving.Go, Closing: n.closing, Count: n.meter.CountChanges}

@@ -10,9 +10,9 @@ import (
 // Dialer opens connections for gRPC.
 type Dialer = func(ctx context.Context, address string) (net.Conn, error)
 
-// TCP returns a dialer for Meter.Count that sets the socket options that gRPC would set.
+// TCP returns a dialer for Meter.Count that sets the socket options that gRPC would set, and shortens TCP's timers.
 func TCP() Dialer {
-	dial := system.Dialer(&net.Dialer{Control: setUserTimeout})
+	dial := system.Dialer(&net.Dialer{Control: setOptions})
 	return func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }
 }
 
@@ -58,7 +58,7 @@ func (l countingListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		if raw, err := tcp.SyscallConn(); err != nil || setUserTimeout("", "", raw) != nil {
+		if raw, err := tcp.SyscallConn(); err != nil || setOptions("", "", raw) != nil {
 			return conn, nil //nolint:nilerr // gRPC tries again, and reports the failure without ending the server
 		}
 	}

@@ -2,19 +2,75 @@ package flow
 
 import (
 	"errors"
+	"net"
 	"os"
+	"sync"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kringdb/kring/internal/system"
 	"github.com/kringdb/kring/proto/codec"
 )
 
-// setUserTimeout makes the kernel close a connection whose data stays unacknowledged. gRPC sets this option only on a bare
-// *net.TCPConn. Without it, a connection to a lost host would stay open until a keepalive ping fails, 10 s later.
-func setUserTimeout(_, _ string, raw syscall.RawConn) (err error) {
+// By default, Linux waits at least 200 ms before it retransmits a segment. A shorter timeout must still exceed the time
+// for which the peer delays its acknowledgements, or it retransmits segments that have arrived. The kernel rounds these
+// times up to its ticks of at most 10 ms, and refuses less than two ticks.
+const (
+	minRTO      = 50 * time.Millisecond // a peer with Linux's defaults delays acknowledgements for 40 ms
+	minQuickRTO = 20 * time.Millisecond // for a peer with QuickAcks
+	maxAckDelay = 12 * time.Millisecond
+)
+
+// hasTimerOptions tries the options of Linux 6.15 on a socket of its own, so that no error of a connection is ignored.
+var hasTimerOptions = sync.OnceValue(func() bool {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	return err == nil && errors.Join(setTimers(fd, minQuickRTO), unix.Close(fd)) == nil
+})
+
+// QuickAcks reports whether the connections of this package delay their acknowledgements only briefly.
+func QuickAcks() bool { return system.Simulated() == nil && hasTimerOptions() }
+
+// ExpectQuickAcks shortens the retransmission timeout of a connection whose peer has QuickAcks.
+func ExpectQuickAcks(conn net.Conn) error {
+	tcp, ok := conn.(*net.TCPConn)
+	if !ok || !QuickAcks() {
+		return nil
+	}
+	raw, err := tcp.SyscallConn()
+	if err != nil {
+		return err
+	}
+	closed := raw.Control(func(fd uintptr) { err = setTimers(int(fd), minQuickRTO) })
+	return errors.Join(closed, err)
+}
+
+// setOptions shortens TCP's timers, and makes the kernel close a connection whose data stays unacknowledged. gRPC does
+// the latter only for a bare *net.TCPConn. Without it, a connection to a lost host would stay open until a keepalive ping
+// fails, 10 s later.
+func setOptions(_, _ string, raw syscall.RawConn) (err error) {
 	closed := raw.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(codec.KeepaliveTimeout.Milliseconds()))
+		err = os.NewSyscallError("setsockopt TCP_USER_TIMEOUT",
+			unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(codec.KeepaliveTimeout.Milliseconds())))
+		if err == nil && QuickAcks() {
+			err = setTimers(int(fd), minRTO)
+		}
 	})
-	return errors.Join(closed, os.NewSyscallError("setsockopt TCP_USER_TIMEOUT", err))
+	return errors.Join(closed, err)
+}
+
+func setTimers(fd int, rto time.Duration) error {
+	return errors.Join(
+		os.NewSyscallError("TCP_RTO_MIN_US", lowerTimer(fd, unix.TCP_RTO_MIN_US, rto)),
+		os.NewSyscallError("TCP_DELACK_MAX_US", lowerTimer(fd, unix.TCP_DELACK_MAX_US, maxAckDelay)))
+}
+
+// lowerTimer keeps a lower value, which the operator has set for the whole host.
+func lowerTimer(fd, option int, to time.Duration) error {
+	micros, err := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, option)
+	if err != nil || int64(micros) <= to.Microseconds() {
+		return err
+	}
+	return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, option, int(to.Microseconds()))
 }

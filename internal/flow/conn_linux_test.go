@@ -58,3 +58,31 @@ func TestCountingKeepsTheUserTimeout(t *testing.T) {
 	require.Equal(t, bare, userTimeout(t, meter.Count(TCP())))
 	require.Positive(t, meter.Received.Load())
 }
+
+func TestRetransmissionTimeoutExceedsThePeersAckDelay(t *testing.T) {
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer listener.Close()
+	dialed, err := TCP()(t.Context(), listener.Addr().String())
+	require.NoError(t, err)
+	defer dialed.Close()
+	counting, err := new(Meter).Listen(listener).Accept()
+	require.NoError(t, err)
+	defer counting.Close()
+	accepted := counting.(countingConn).Conn
+	millis := func(conn net.Conn, option int) (value int) {
+		raw, err := conn.(*net.TCPConn).SyscallConn()
+		require.NoError(t, err)
+		require.NoError(t, raw.Control(func(fd uintptr) { value, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, option) }))
+		require.Equal(t, err == nil, QuickAcks(), "%v", err)
+		return value / 1000
+	}
+	before := millis(dialed, unix.TCP_RTO_MIN_US)
+	require.NoError(t, ExpectQuickAcks(dialed), "also on a kernel without the options")
+	if QuickAcks() {
+		require.InDelta(t, 50, before, 4)
+		require.Equal(t, before, millis(accepted, unix.TCP_RTO_MIN_US))
+		require.InDelta(t, 20, millis(dialed, unix.TCP_RTO_MIN_US), 4)
+		require.LessOrEqual(t, millis(accepted, unix.TCP_DELACK_MAX_US), millis(dialed, unix.TCP_RTO_MIN_US))
+	}
+}

@@ -2,7 +2,16 @@
 
 package flow
 
-import "syscall"
+import (
+	"net"
+	"syscall"
+)
 
-// setUserTimeout does nothing, because gRPC sets TCP_USER_TIMEOUT only on Linux.
-func setUserTimeout(_, _ string, _ syscall.RawConn) error { return nil }
+// QuickAcks is false, because only Linux has the socket option.
+func QuickAcks() bool { return false }
+
+// ExpectQuickAcks does nothing on this system.
+func ExpectQuickAcks(net.Conn) error { return nil }
+
+// setOptions does nothing, because gRPC sets TCP_USER_TIMEOUT only on Linux.
+func setOptions(_, _ string, _ syscall.RawConn) error { return nil }

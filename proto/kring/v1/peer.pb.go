@@ -483,7 +483,8 @@ type Hello struct {
 	// settings is therefore refused.
 	LeaseNanos    int64   `protobuf:"varint,4,opt,name=lease_nanos,json=leaseNanos,proto3" json:"lease_nanos,omitempty"`
 	Drift         float64 `protobuf:"fixed64,5,opt,name=drift,proto3" json:"drift,omitempty"`
-	Receipts      bool    `protobuf:"varint,6,opt,name=receipts,proto3" json:"receipts,omitempty"` // the sender knows receipts and pieces
+	Receipts      bool    `protobuf:"varint,6,opt,name=receipts,proto3" json:"receipts,omitempty"`                    // the sender knows receipts and pieces
+	QuickAcks     bool    `protobuf:"varint,7,opt,name=quick_acks,json=quickAcks,proto3" json:"quick_acks,omitempty"` // the kernel of the sender delays the acknowledgements of TCP only briefly
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -556,6 +557,13 @@ func (x *Hello) GetDrift() float64 {
 func (x *Hello) GetReceipts() bool {
 	if x != nil {
 		return x.Receipts
+	}
+	return false
+}
+
+func (x *Hello) GetQuickAcks() bool {
+	if x != nil {
+		return x.QuickAcks
 	}
 	return false
 }
@@ -1412,7 +1420,7 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\x05parts\x18\f \x03(\v2\x16.kring.v1.Request.PartR\x05parts\x120\n" +
 	"\x06states\x18\r \x03(\v2\x18.kring.v1.Response.StateR\x06states\x12\x18\n" +
 	"\aoutcome\x18\x0e \x01(\rR\aoutcome\x12\x16\n" +
-	"\x06reason\x18\x0f \x01(\tR\x06reason\"\xc5\x01\n" +
+	"\x06reason\x18\x0f \x01(\tR\x06reason\"\xe4\x01\n" +
 	"\x05Hello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12+\n" +
@@ -1422,7 +1430,9 @@ const file_kring_v1_peer_proto_rawDesc = "" +
 	"\vlease_nanos\x18\x04 \x01(\x03R\n" +
 	"leaseNanos\x12\x14\n" +
 	"\x05drift\x18\x05 \x01(\x01R\x05drift\x12\x1a\n" +
-	"\breceipts\x18\x06 \x01(\bR\breceipts\"\x90\x03\n" +
+	"\breceipts\x18\x06 \x01(\bR\breceipts\x12\x1d\n" +
+	"\n" +
+	"quick_acks\x18\a \x01(\bR\tquickAcks\"\x90\x03\n" +
 	"\x06Append\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x19\n" +
