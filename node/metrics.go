@@ -64,7 +64,8 @@ func newMetrics(n *Node, registry prometheus.Registerer) (*metrics, error) {
 	collectors := append([]prometheus.Collector{
 		answers, m.frames, m.frameRequests, m.peerFrames, m.heartbeatFailures, m.changesAsked, m.changesDecided, m.changesRefused,
 		m.changeFailures, m.snapshots, m.sending, m.receiving, moveBytes,
-		m.strays, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine}, n.engine.expiryDelay,
+		m.strays, m.copiesDropped, m.copiesSetBack, transactionMetrics{n.engine}, linkMetrics{n.engine},
+		n.engine.expiryDelay,
 	}, n.gauges()...)
 	collectors = append(collectors, n.checker.Gauges()...)
 	collectors = append(collectors, n.diskReads.collectors()...)

@@ -50,13 +50,17 @@ func TestGrafanaShowsAJoin(t *testing.T) {
 	for title := range g.panels {
 		g.series(title) // every query is valid
 	}
-	for title, members := range map[string]int{"Primaries": 4, "Free disk space": 4, "Disk latency, 99%": 4, "Memory": 6, "CPU": 6} {
+	for title, members := range map[string]int{
+		"Disk queue depth": 4, "Primaries": 4, "Free disk space": 4, "Disk latency, 99%": 4, "Memory": 6, "CPU": 6,
+	} {
 		await.Until(t, title+" names its members", func() bool {
 			shown := g.series(title)
 			_, named := shown["n4"]
 			return named && len(shown) == members
 		})
 	}
+	require.Positive(t, g.series("Windows between nodes")["n1 to n2, bulk"])
+	require.Len(t, g.series("Windows of gateways"), 2)
 	_, err = f.rest[0].SetLimits(t.Context(), api.Limits{})
 	require.NoError(t, err)
 	g.await("Remaining moves", map[string]float64{"held": 0, "waiting": 0, "under_way": 0})

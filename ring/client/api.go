@@ -202,6 +202,9 @@ type Stats struct {
 	WaitRefused    uint64 // calls that failed at once because too many were waiting
 	Frames         uint64 // batch frames sent
 
+	// The limits on the bytes of large values in flight to and from the nodes. They follow the bandwidth.
+	SendWindow, ReceiveWindow int
+
 	Zone      string    // Config.Zone, or that of Config.Beside
 	ZoneReads ZoneReads // all 0 without a zone
 }

@@ -214,6 +214,8 @@ func (c *Client) Stats() Stats {
 		Waiting:        c.waiting.now(),
 		WaitRefused:    c.waiting.refused.Load(),
 		Frames:         c.frames.Load(),
+		SendWindow:     c.pool.links.up.Limit(),
+		ReceiveWindow:  c.pool.links.down.Limit(),
 	}
 	if t := c.cachedRing.Table(); t != nil {
 		s.TableVersion = t.Version

@@ -44,7 +44,7 @@ type statsCollector struct {
 	tableVersion, watchConnected, inFlight, waiting, partitions, membersNow *prometheus.Desc
 	relayed, unreachable                                                    *prometheus.Desc
 
-	zoneReads *prometheus.Desc
+	zoneReads, linkWindow *prometheus.Desc
 }
 
 func newStatsCollector(client *Client) *statsCollector {
@@ -72,6 +72,8 @@ func newStatsCollector(client *Client) *statsCollector {
 		zoneReads: prometheus.NewDesc("kring_gateway_zone_reads_total",
 			"With --zone: reads of single keys. The outcomes follower and primary stayed in the zone. The others say why a read left it.",
 			[]string{"outcome"}, nil),
+		linkWindow: prometheus.NewDesc("kring_gateway_link_window_bytes",
+			"Limit on the bytes of large values in flight to the nodes (out) and from them (in).", []string{"direction"}, nil),
 	}
 }
 
@@ -80,7 +82,7 @@ func (s *statsCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		s.requests, s.lookups, s.attempts, s.withdrawn, s.frames, s.updates, s.waitRefused,
 		s.tableVersion, s.watchConnected, s.inFlight, s.waiting, s.partitions, s.membersNow,
-		s.relayed, s.unreachable, s.zoneReads,
+		s.relayed, s.unreachable, s.zoneReads, s.linkWindow,
 	} {
 		out <- d
 	}
@@ -107,6 +109,8 @@ func (s *statsCollector) Collect(out chan<- prometheus.Metric) {
 			out <- prometheus.MustNewConstMetric(s.zoneReads, prometheus.CounterValue, float64(count), outcome)
 		}
 	}
+	out <- prometheus.MustNewConstMetric(s.linkWindow, prometheus.GaugeValue, float64(stats.SendWindow), "out")
+	out <- prometheus.MustNewConstMetric(s.linkWindow, prometheus.GaugeValue, float64(stats.ReceiveWindow), "in")
 	relayed, unreachable := 0, 0
 	for _, d := range s.client.Detours() {
 		if d.Via == "" {
