@@ -3,6 +3,8 @@ package bench
 import (
 	"math"
 	"slices"
+
+	"github.com/kringdb/kring/internal/stats"
 )
 
 // Failures and outages are usually 0, so a comparison takes their difference and no ratio. Only the runs before the change say how
@@ -76,7 +78,7 @@ func compareOutages(a, b []*Result) (d Difference) {
 		return all
 	}
 	slowness := 2 * a[0].Latency.P50 / 1e6 // the slowest of long operations varies by more than a second
-	for _, pick := range []func([]float64) float64{slices.Max[[]float64], median} {
+	for _, pick := range []func([]float64) float64{slices.Max[[]float64], stats.Median[float64]} {
 		before, after := pick(outages(a)), pick(outages(b))
 		if one := byDifference("longest outage (s)", before, after, max(maxLongerOutage, outageSpread*before, slowness), a, b); !d.Regression && (one.Regression || d.Figure == "") {
 			d = one
@@ -101,7 +103,7 @@ func longestOutage(r *Result) float64 {
 	if len(rates) == 0 {
 		return longest
 	}
-	usual, stretch := median(rates), 0.0
+	usual, stretch := stats.Median(rates), 0.0
 	for i := range r.Seconds {
 		s := &r.Seconds[i]
 		lost := min(failedShareOfSecond(s), 1-s.PerSecond/usual)

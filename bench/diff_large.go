@@ -1,6 +1,10 @@
 package bench
 
-import "math"
+import (
+	"math"
+
+	"github.com/kringdb/kring/internal/stats"
+)
 
 // Student's interval takes the variation of both sets for chance. So a change that also makes the runs unsteady widens its own
 // interval, and two or three runs show too little of the variation to prove even a doubled latency. The tests in this file find
@@ -28,7 +32,7 @@ func leastWorse(f figure, a, b []*Result) float64 {
 	}
 	typical := func(runs []*Result) (values []float64) {
 		for _, r := range runs {
-			values = append(values, median(secondsOr(r, f, badness)))
+			values = append(values, stats.Median(secondsOr(r, f, badness)))
 		}
 		return values
 	}
@@ -37,7 +41,7 @@ func leastWorse(f figure, a, b []*Result) float64 {
 	if len(a) == 1 {
 		before.variance, before.freedom = usualSpread*usualSpread+min(seconds.variance, typicalVariance(each))/float64(seconds.runs), seconds.freedom
 	}
-	shift := median(typical(b)) - before.mean
+	shift := stats.Median(typical(b)) - before.mean
 	if half := ownMargin(before, usualSpread*usualSpread, len(b), largeChance); shift > max(half, math.Log(largeChange)) {
 		return shift - half
 	}
@@ -56,11 +60,11 @@ func leastWorse(f figure, a, b []*Result) float64 {
 // a warm-up.
 func typicalVariance(values []float64) float64 {
 	const deviationsPerMedian = 1.4826 // of a normal distribution
-	middle, deviations := median(values), make([]float64, len(values))
+	middle, deviations := stats.Median(values), make([]float64, len(values))
 	for i, v := range values {
 		deviations[i] = math.Abs(v - middle)
 	}
-	spread := deviationsPerMedian * median(deviations)
+	spread := deviationsPerMedian * stats.Median(deviations)
 	return spread * spread
 }
 

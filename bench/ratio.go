@@ -4,8 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
+
+	"github.com/kringdb/kring/internal/stats"
 )
 
 // RatioConfig describes a comparison of two targets, in turns, under the same closed loop.
@@ -70,7 +71,7 @@ func Ratio(ctx context.Context, c RatioConfig) (Ratios, error) {
 	for _, r := range out.Rounds {
 		ratios = append(ratios, r.Ratio)
 	}
-	out.Median = median(ratios)
+	out.Median = stats.Median(ratios)
 	return out, nil
 }
 
@@ -111,13 +112,4 @@ func (c *RatioConfig) turn(ctx context.Context, t Target) (*Result, error) {
 		return nil, errors.New("no operation ended in time")
 	}
 	return res, nil
-}
-
-// median returns the median of v, which must not be empty.
-func median(v []float64) float64 {
-	v = slices.Sorted(slices.Values(v))
-	if n := len(v); n%2 == 0 {
-		return (v[n/2-1] + v[n/2]) / 2
-	}
-	return v[len(v)/2]
 }

@@ -87,11 +87,6 @@ func TestHistogramTravels(t *testing.T) {
 	assert.Error(t, err)
 }
 
-func TestMedian(t *testing.T) {
-	assert.InDelta(t, 2, median([]float64{3, 1, 2}), 0)
-	assert.InDelta(t, 2.5, median([]float64{4, 1, 2, 3}), 0)
-}
-
 // BenchmarkRecord measures the time that recording adds to an operation.
 func BenchmarkRecord(b *testing.B) {
 	r := newRecorder(time.Now())

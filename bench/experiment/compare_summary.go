@@ -28,8 +28,9 @@ func (r *Compare) Summary() string {
 	for _, s := range summaryRows {
 		t.Rows = append(t.Rows, []string{s.title, r.headline(Kring, s.step), r.headline(KringREST, s.step), r.headline(Etcd, s.step)})
 	}
-	return fmt.Sprintf("%s\nMedians of %d rounds on %s, with %d cores (%s) for all servers and clients. Other values have %d bytes.\n", t.Markdown(),
-		r.Rounds, r.Started.Format("2006-01-02"), r.Machine.Cores, strings.TrimSpace(r.Machine.CPU), r.ValueSize)
+	return fmt.Sprintf("%s\n%s of %g s on %s, with %d cores (%s) for all servers and clients. Other values have %d bytes.\n",
+		t.Markdown(), roundsText(r.Rounds), r.Duration, r.Started.Format("2006-01-02"),
+		r.Machine.Cores, strings.TrimSpace(r.Machine.CPU), r.ValueSize)
 }
 
 // headline returns a median throughput with two significant digits. Runs differ by more than a third digit could show.

@@ -23,6 +23,14 @@ func TestSummary(t *testing.T) {
 	summary := run(0)
 	assert.Contains(t, summary, "| writes | 18,000/s | - | 1,000/s |\n| reads | 130,000/s | - | 14,000/s |\n")
 	assert.Contains(t, summary, "| writes of 16 KiB | - | - | - |\n")
-	assert.Contains(t, summary, "Medians of 3 rounds")
+	assert.Contains(t, summary, "Medians of 3 rounds of 1 s")
 	assert.Contains(t, run(1), "| writes | 18,000/s | - | - |\n")
+}
+
+func TestTwoRoundsAreNotCalledAMedian(t *testing.T) {
+	r := &Compare{Rounds: 2}
+	for _, text := range []string{r.Summary(), r.heading()} {
+		assert.Contains(t, text, "Means of only 2 rounds")
+		assert.NotContains(t, text, "Median")
+	}
 }

@@ -21,8 +21,8 @@ func (r *Compare) WriteText(w io.Writer) error {
 }
 
 func (r *Compare) heading() string {
-	return fmt.Sprintf("%s %d keys, values of %d bytes, %d rounds, %g s a step. Medians over the rounds, and the lowest and highest.",
-		taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Rounds, r.Duration)
+	return fmt.Sprintf("%s %d keys, values of %d bytes, %g s a step. %s, with the lowest and highest.",
+		taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Duration, roundsText(r.Rounds))
 }
 
 func (r *Compare) tables() []table.Table {

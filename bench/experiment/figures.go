@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/stats"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // Speed holds the figures that all experiments have. Times are in microseconds.
@@ -89,9 +91,15 @@ type Spread struct {
 
 // spreadOf returns the spread of v, which must not be empty.
 func spreadOf(v []float64) Spread {
-	v = slices.Sorted(slices.Values(v))
-	n := len(v)
-	return Spread{Median: (v[(n-1)/2] + v[n/2]) / 2, Lowest: v[0], Highest: v[n-1]}
+	return Spread{Median: stats.Median(v), Lowest: slices.Min(v), Highest: slices.Max(v)}
+}
+
+// roundsText says what the figures of a page are. The median of fewer than stats.MinRounds rounds is just their mean.
+func roundsText(rounds int) string {
+	if rounds < stats.MinRounds {
+		return "Means of only " + wording.Plural(rounds, "round")
+	}
+	return fmt.Sprintf("Medians of %d rounds", rounds)
 }
 
 // Text returns the median, the lowest and the highest value, or "-" if all are zero.

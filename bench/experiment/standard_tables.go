@@ -16,8 +16,8 @@ const StandardPlace Place = "kring bench standard"
 // WriteMarkdown writes the tables for a page. command is the command that measured them.
 func (r *Standard) WriteMarkdown(w io.Writer, command string) error {
 	heading := fmt.Sprintf("%s Three nodes, a coordinator, a gateway and the load generator, all on this machine; three synced copies. %d keys, values of "+
-		"%d bytes, %d rounds, %g s a step. Medians over the rounds, and the lowest and highest.",
-		taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Rounds, r.Duration.Seconds())
+		"%d bytes, %g s a step. %s, with the lowest and highest.",
+		taken(r.Started, r.Elapsed, r.Machine, r.Versions), r.Keys, r.ValueSize, r.Duration.Seconds(), roundsText(r.Rounds))
 	var limited []string
 	for _, s := range r.Steps {
 		if slices.ContainsFunc(s.Figures, func(f Figures) bool { return f.Bottleneck }) {

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/internal/table"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // taken returns a sentence that says when, on which machine and with which versions the figures were measured.
@@ -25,7 +27,9 @@ func taken(started time.Time, seconds float64, m bench.Machine, v bench.Versions
 	if v.Modified {
 		revision += " with changes"
 	}
-	return fmt.Sprintf("Taken on %s in %.0f minutes: %d cores (%s), %.1f GiB of memory, Linux %s, %s%s.", started.Format("2006-01-02"), max(seconds/60, 1),
+	minutes := wording.Plural(max(int(math.Round(seconds/60)), 1), "minute")
+	return fmt.Sprintf("Taken on %s in %s: %d cores (%s), %.1f GiB of memory, Linux %s, %s%s.",
+		started.Format("2006-01-02"), minutes,
 		m.Cores, strings.TrimSpace(m.CPU), float64(m.MemoryBytes)/(1<<30), m.Kernel, v.Go, revision)
 }
 

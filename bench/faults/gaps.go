@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/kringdb/kring/internal/stats"
 )
 
 // Gaps measures times without an acknowledged write, for each key and over all keys.
@@ -108,7 +110,6 @@ func (m *Mark) End() GapReport {
 	if m.missing == 0 {
 		r.First = slices.Max(m.first) - m.from
 	}
-	slices.Sort(longest)
-	r.Median = longest[len(longest)/2]
+	r.Median = stats.Median(longest)
 	return r
 }

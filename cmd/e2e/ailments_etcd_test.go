@@ -22,9 +22,6 @@ import (
 	"github.com/kringdb/kring/internal/testkit/await"
 )
 
-// etcdSettle is the time that etcd gets to react to an illness. It is longer than an election, which is all that etcd does.
-const etcdSettle = 3 * time.Second
-
 var etcdMembers = []string{"e1", "e2", "e3"}
 
 // ailingEtcd is three members of etcd, each with a network of its own. e3 falls ill, and the clients call e1.
@@ -40,6 +37,7 @@ func figureEtcdAilments(t *testing.T) {
 	out := sheet.New("ailments-etcd", "fault", "slow follower: write", "read", "failed", "slow leader: write", "read", "failed")
 	version, _, _ := strings.Cut(program(t, "etcd", "--version"), "\n")
 	out.Note(t, strings.Replace(version, " Version:", "", 1)+".")
+	out.Note(t, fmt.Sprintf("Measurement begins %.0f s after the fault.", noticeFor.Seconds()))
 	for _, one := range chosen(hostAilments) {
 		cells := []string{one.text}
 		for _, leader := range []string{"e1", "e3"} {
@@ -57,7 +55,7 @@ func figureEtcdAilments(t *testing.T) {
 				if illness.OfLinks() {
 					require.NoError(t, illness.Impair(e.links, "e3", etcdMembers))
 				}
-				s := offer(t, e.request, etcdSettle, measureFor(t))
+				s := offer(t, e.request, noticeFor, measureFor(t))
 				require.NoError(t, e.ill.EndStutter())
 				cells = append(cells, latencyText(s.writes), latencyText(s.reads), fmt.Sprint(s.failed))
 			})

@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/sheet"
 )
 
 func backupKeys(t *testing.T) int { return setting(t, "KRING_FIGURES_KEYS", 1_000_000, strconv.Atoi) }
@@ -50,7 +51,8 @@ func figureBackupLive(t *testing.T) {
 		})
 	}
 	during("calm", calm)
-	atMost(t, out.name, "p99 during a backup, relative to a calm period", median(p99s["backup"])/median(p99s["calm"]), 2)
+	atMost(t, out.name, "p99 during a backup, relative to a calm period",
+		sheet.Median(t, p99s["backup"])/sheet.Median(t, p99s["calm"]), 2)
 	during("restore of 100,000 keys", func() { from.ok(t, "restore", dir, "--prefix", "users/000", "--to-prefix", "old/") })
 	before := writers.lengths()
 	took := during("backup and kill", func() {

@@ -75,7 +75,7 @@ func figureBackupStream(t *testing.T) {
 		require.NoError(t, err)
 	}
 	sheet.New(out.name, "figure", "result", "goal", "met").Row(t, "p99 of writes, relative to none",
-		fmt.Sprintf("%.2f", median(p99s["with"])/median(p99s["without"])), "-", "-")
+		fmt.Sprintf("%.2f", sheet.Median(t, p99s["with"])/sheet.Median(t, p99s["without"])), "-", "-")
 	atMost(t, out.name, "age of the newest saved moment in seconds, p99", oldest.Seconds(), 3)
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/stats"
 	"github.com/kringdb/kring/internal/testkit/await"
 )
 
@@ -90,7 +91,7 @@ func TestStream(t *testing.T) {
 	}
 	slices.Sort(ages)
 	t.Logf("%d restores of %s are exact. Their moments lie before --at by %s (median) and %s (most)", restores, rounded(ended.Sub(began)),
-		ages[len(ages)/2], ages[len(ages)-1])
+		stats.Median(ages), ages[len(ages)-1])
 	if duration > 0 { // the warning takes 30 s
 		await.Until(t, "the status warns", func() bool { return strings.Contains(s.ok(t, "status"), "has saved nothing since") })
 		t.Log(s.ok(t, "status"))

@@ -161,15 +161,16 @@ func figureGaps(t *testing.T, what string, usual, worst time.Duration, of probin
 		b.waitHealthy(t)
 	}
 	slices.Sort(longest)
+	median := sheet.Median(t, longest)
 	goal, reached := "-", "-"
 	if usual > 0 {
-		goal, reached = fmt.Sprint("median ", usual), met(t, longest[times/2] <= usual && (worst == 0 || longest[times-1] <= worst))
+		goal, reached = fmt.Sprint("median ", usual), met(t, median <= usual && (worst == 0 || longest[times-1] <= worst))
 	}
 	if worst > 0 {
 		goal += fmt.Sprint(", worst ", worst)
 	}
 	failureTable.Row(t, fmt.Sprintf("%s, %d times", what, times), fmt.Sprintf("longest gap of any of %d keys: median %v, worst %v; %d requests failed", of.keys,
-		longest[len(longest)/2].Round(time.Millisecond), longest[len(longest)-1].Round(time.Millisecond), failedSince(first, p.Counts())), goal, reached)
+		median.Round(time.Millisecond), longest[len(longest)-1].Round(time.Millisecond), failedSince(first, p.Counts())), goal, reached)
 }
 
 func failedSince(before, after faults.Counts) (failed uint64) {

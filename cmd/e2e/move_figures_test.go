@@ -57,7 +57,8 @@ func figureMoveCost(t *testing.T) {
 		for _, run := range runs {
 			seconds, cpu = append(seconds, run.seconds), append(cpu, run.cpu)
 		}
-		out.Row(t, what, fmt.Sprintf("%.1f %s", median(seconds), unit), fmt.Sprintf("%.1f %s", median(cpu), unit))
+		out.Row(t, what, fmt.Sprintf("%.1f %s", sheet.Median(t, seconds), unit),
+			fmt.Sprintf("%.1f %s", sheet.Median(t, cpu), unit))
 	}
 	row("a copy, apart from its bytes", "ms", perCopy)
 	row("a GiB, in copies of 5 MiB", "s", perGiB)
@@ -140,5 +141,5 @@ func figureJoin(t *testing.T) {
 				rounded(during.ended.Sub(during.began)).String())
 		}))
 	}
-	atMost(t, "join", "p99 during a join, relative to the bystander's", median(ratios), goal)
+	atMost(t, "join", "p99 during a join, relative to the bystander's", sheet.Median(t, ratios), goal)
 }

@@ -114,9 +114,7 @@ func (b *breakable) measureZones(t *testing.T, keys int) *zoneFigures {
 		follower, primary = append(follower, b.gapInZones(t, keys, "n3")), append(primary, b.gapInZones(t, keys, "n1"))
 	}
 	t.Logf("gaps after the kills of a follower %v, and of the primary %v", follower, primary)
-	slices.Sort(follower)
-	slices.Sort(primary)
-	z.gapOfFollower, z.gapOfPrimary = quantileOf(follower, 0.5), quantileOf(primary, 0.5)
+	z.gapOfFollower, z.gapOfPrimary = sheet.Median(t, follower), sheet.Median(t, primary)
 	return z
 }
 

@@ -67,13 +67,13 @@ func figureRedis(t *testing.T) {
 		if len(all) == 0 {
 			return ""
 		}
-		return fmt.Sprintf("%.0f", median(all))
+		return fmt.Sprintf("%.0f", sheet.Median(t, all))
 	}
 	for _, s := range steps {
 		rates.Row(t, fmt.Sprintf("`-n %d -c %d %s`", s.requests, s.clients, s.flags), text(kring[s.name]), text(rest[s.name]), text(redis[s.name]))
 	}
 	goal := func(what string, a, b []float64, least float64) {
-		ratio := median(a) / median(b)
+		ratio := sheet.Median(t, a) / sheet.Median(t, b)
 		goals.Row(t, what, fmt.Sprintf("%.2f", ratio), fmt.Sprintf("≥ %g", least), met(t, ratio >= least))
 	}
 	goal("SET against REST", kring["set"], rest["set"], 1)
@@ -106,7 +106,7 @@ func figureSecurity(t *testing.T) {
 			for range turns {
 				without, with = append(without, rate(plain, plain)), append(with, rate(secure, secure.with(token)))
 			}
-			cells = append(cells, fmt.Sprintf("%.2f", median(with)/median(without)))
+			cells = append(cells, fmt.Sprintf("%.2f", sheet.Median(t, with)/sheet.Median(t, without)))
 		}
 		out.Row(t, cells...)
 	}

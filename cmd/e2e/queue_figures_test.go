@@ -74,7 +74,7 @@ func figureQueues(t *testing.T) {
 			}
 		}
 		for i, goal := range l.goals {
-			ours, base := median(rates[1+i]), median(rates[0])
+			ours, base := sheet.Median(t, rates[1+i]), sheet.Median(t, rates[0])
 			wanted, reached := "-", "-"
 			if goal > 0 {
 				wanted, reached = fmt.Sprintf("≥ %g", goal), met(t, ours/base >= goal)
@@ -145,5 +145,5 @@ func wakeDelay(t *testing.T, waiter, pusher *redis.Client) time.Duration {
 		require.NoError(t, <-popped)
 		delays = append(delays, time.Since(began))
 	}
-	return slices.Sorted(slices.Values(delays))[len(delays)/2]
+	return sheet.Median(t, delays)
 }

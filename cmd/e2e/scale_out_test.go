@@ -91,20 +91,21 @@ func figureScaleOut(t *testing.T) {
 		"syncs an operation")
 	out.Note(t, fmt.Sprintf("Medians of %d rounds.", rounds))
 	for _, workload := range workloads {
-		perfect := median(rates[cell{layouts[0], workload}]) / float64(layouts[0].nodes)
+		perfect := sheet.Median(t, rates[cell{layouts[0], workload}]) / float64(layouts[0].nodes)
 		for _, l := range layouts {
 			c := cell{l, workload}
 			out.Row(t, slices.Concat([]string{workload}, l.cells(), []string{
-				fmt.Sprintf("%.0f", median(rates[c])), fmt.Sprintf("%.0f%%", 100*median(rates[c])/float64(l.nodes)/perfect),
-				fmt.Sprintf("%.2f", median(frames[c])), fmt.Sprintf("%.2f", median(syncs[c])),
+				fmt.Sprintf("%.0f", sheet.Median(t, rates[c])),
+				fmt.Sprintf("%.0f%%", 100*sheet.Median(t, rates[c])/float64(l.nodes)/perfect),
+				fmt.Sprintf("%.2f", sheet.Median(t, frames[c])), fmt.Sprintf("%.2f", sheet.Median(t, syncs[c])),
 			})...)
 		}
 	}
-	scaling := median(rates[cell{layouts[4], "put"}]) / median(rates[cell{layouts[0], "put"}]) / 4
+	scaling := sheet.Median(t, rates[cell{layouts[4], "put"}]) / sheet.Median(t, rates[cell{layouts[0], "put"}]) / 4
 	sheet.Goal(t, "scale-out", "PUT at 12 nodes in groups, of perfect scaling", fmt.Sprintf("%.0f%%", 100*scaling), "≥ 85%", scaling >= 0.85)
 	out = sheet.New("scale-out-repair", "nodes", "groups of", "seconds to re-replicate a node")
 	for _, l := range layouts[len(layouts)-2:] {
-		out.Row(t, append(l.cells(), fmt.Sprintf("%.1f", median(repairs[l])))...)
+		out.Row(t, append(l.cells(), fmt.Sprintf("%.1f", sheet.Median(t, repairs[l])))...)
 	}
 }
 

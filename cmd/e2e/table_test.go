@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -71,8 +70,6 @@ func atMost(t *testing.T, name, figure string, result, goal float64) {
 	t.Helper()
 	sheet.Goal(t, name, figure, fmt.Sprintf("%.3f", result), fmt.Sprintf("≤ %g", goal), result <= goal)
 }
-
-func median(rates []float64) float64 { return slices.Sorted(slices.Values(rates))[len(rates)/2] }
 
 func mib(bytes float64) string { return fmt.Sprintf("%.1f MiB", bytes/(1<<20)) }
 

@@ -22,6 +22,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/stats"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -149,7 +150,7 @@ func TestUsageFigures(t *testing.T) {
 		beside = append(beside, p99(func() { requireUsage(t, d, "", truth) }))
 	}
 	for name, rounds := range map[string][]time.Duration{"without kring du": alone, "with kring du": beside} {
-		t.Logf("p99 %s: %v in the median of %v", name, slices.Sorted(slices.Values(rounds))[len(rounds)/2], rounds)
+		t.Logf("p99 %s: %v in the median of %v", name, stats.Median(rounds), rounds)
 	}
 	d.stop(t)
 }

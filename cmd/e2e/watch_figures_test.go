@@ -183,7 +183,7 @@ func figureWatchersOfOneKey(t *testing.T, f *fixture, c *client.Client) {
 	require.Equal(t, []int{writes}, slices.Compact(counts))
 	sorted := slices.Sorted(slices.Values(slices.Concat(delays...)))
 	watchTable.Row(t, fmt.Sprintf("%d of one key, with %d writes in 15 s", len(all), writes),
-		fmt.Sprintf("delay: median %v, p99 %v", sorted[len(sorted)/2].Round(time.Millisecond), sorted[len(sorted)*99/100].Round(time.Millisecond)))
+		fmt.Sprintf("delay: median %v, p99 %v", sheet.Median(t, sorted).Round(time.Millisecond), sorted[len(sorted)*99/100].Round(time.Millisecond)))
 }
 
 // figureDeafWatchers compares the peak rate of puts with and without 100 watchers of all keys that read nothing, in turns.
@@ -215,5 +215,5 @@ func figureDeafWatchers(t *testing.T, f *fixture, c *client.Client) {
 	}
 	slices.Sort(ratios)
 	watchTable.Row(t, "100 that read nothing", fmt.Sprintf("PUT has %.2f of its rate without them (median of ten turns, %.2f to %.2f)",
-		(ratios[4]+ratios[5])/2, ratios[0], ratios[9]))
+		sheet.Median(t, ratios), ratios[0], ratios[9]))
 }
