@@ -13,9 +13,8 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-const auditHelp = `Write new keys, once each, and record in a file which of them were acknowledged. 'kring bench audit
-verify' reads the file, then every key, through this or another gateway, now or after any fault, and fails if one that was
-acknowledged is missing, has other bytes or is at an older version.`
+const auditHelp = `Write new keys, once each, and record the acknowledged writes in a file. Later, for example after a
+fault, run 'kring bench audit verify' to check that none of them was lost.`
 
 func newAuditWrite() *cobra.Command {
 	var (
@@ -26,7 +25,7 @@ func newAuditWrite() *cobra.Command {
 		attempts int
 	)
 	cmd := &cobra.Command{
-		Use: "write", Short: "Write keys and keep which were acknowledged", Long: auditHelp,
+		Use: "write", Short: "Write keys, and record acknowledged writes", Long: auditHelp,
 		Example: "  kring bench audit write --keys 100000 --acks acks.txt",
 		Args:    cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -45,17 +44,17 @@ func newAuditWrite() *cobra.Command {
 	}
 	target.register(cmd)
 	cmd.Flags().Uint64Var(&settings.Count, "keys", 100_000, "number of keys")
-	cmd.Flags().StringVar(&settings.Prefix, "key-prefix", "audit", "of every key")
-	cmd.Flags().IntVar(&settings.ValueSize, "value-size", 128, "bytes of a value, 16 or more")
+	cmd.Flags().StringVar(&settings.Prefix, "key-prefix", "audit", "prefix of every key")
+	cmd.Flags().IntVar(&settings.ValueSize, "value-size", 128, "value size in bytes, at least 16")
 	config.Sizes(cmd.Flags(), "value-size")
-	cmd.Flags().Uint64Var(&settings.Seed, "seed", 1, "of the values")
+	cmd.Flags().Uint64Var(&settings.Seed, "seed", 1, "random seed for the values")
 	auditFlags(cmd, &file, &workers)
-	cmd.Flags().IntVar(&attempts, "attempts", 1, "for one key, after errors that a retry may help")
+	cmd.Flags().IntVar(&attempts, "attempts", 1, "maximum attempts per key, for retryable errors")
 	return cmd
 }
 
-const auditVerifyHelp = `Read every key that 'kring bench audit write' has in its file as acknowledged, through this or any other gateway, and
-fail if one is missing, cannot be read, has other bytes or is at an older version.`
+const auditVerifyHelp = `Read every key that 'kring bench audit write' recorded as acknowledged, through any gateway. The
+command fails if a key is missing or unreadable, or has a different value or an older version.`
 
 func newAuditVerify() *cobra.Command {
 	var (
@@ -65,7 +64,7 @@ func newAuditVerify() *cobra.Command {
 		attempts int
 	)
 	cmd := &cobra.Command{
-		Use: "verify", Short: "Check every key that was acknowledged", Long: auditVerifyHelp,
+		Use: "verify", Short: "Verify the recorded writes", Long: auditVerifyHelp,
 		Example: "  kring bench audit verify --acks acks.txt --addr http://127.0.0.1:8081",
 		Args:    cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -87,7 +86,7 @@ func newAuditVerify() *cobra.Command {
 	}
 	target.register(cmd)
 	auditFlags(cmd, &file, &workers)
-	cmd.Flags().IntVar(&attempts, "attempts", 10, "to read one key, after errors that a retry may help")
+	cmd.Flags().IntVar(&attempts, "attempts", 10, "maximum attempts per key, for retryable errors")
 	return cmd
 }
 
@@ -98,6 +97,6 @@ func benchProgress(cmd *cobra.Command, keys uint64) func(uint64) {
 }
 
 func auditFlags(cmd *cobra.Command, file *string, workers *int) {
-	cmd.Flags().StringVar(file, "acks", "kring-acks.txt", "file of acknowledgements")
-	cmd.Flags().IntVar(workers, "workers", 64, "operations at a time")
+	cmd.Flags().StringVar(file, "acks", "kring-acks.txt", "file that records the acknowledged writes")
+	cmd.Flags().IntVar(workers, "workers", 64, "concurrent operations")
 }

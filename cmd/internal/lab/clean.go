@@ -25,7 +25,7 @@ func newClean() *cobra.Command {
 		quiet  bool
 	)
 	cmd := &cobra.Command{
-		Use: "clean", Short: "Remove the keys that runs and loads left", Long: cleanHelp,
+		Use: "clean", Short: "Remove test data", Long: cleanHelp,
 		Example: `  kring bench clean
   kring bench clean --key-prefix ci/ --keys 20000`,
 		Args: cli.Arguments(0, 0, "flags only"),
@@ -46,7 +46,7 @@ func newClean() *cobra.Command {
 	}
 	target.register(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&keys.Prefix, "key-prefix", bench.DefaultKeyPrefix, "of every key")
+	flags.StringVar(&keys.Prefix, "key-prefix", bench.DefaultKeyPrefix, "prefix of every key")
 	flags.Uint64Var(&keys.Count, "keys", 0, "number of keys; 0: all")
 	flags.Uint64Var(&keys.First, "first", 0, "number of the first key")
 	flags.BoolVar(&keys.Counters, "counters", false, "remove the counters of the workload incr instead")

@@ -18,20 +18,26 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const compareHelp = `Measure Kring beside etcd, Redis Cluster and NATS JetStream on this machine, in one run, and print the ratios.
+const compareHelp = `Compare Kring with etcd, Redis Cluster and NATS JetStream on this machine, and print the ratios.
 
-Every round starts, loads, measures and stops each system, in a directory of its own. The next round has the reverse
-order. Kring is measured through its Go client (kring), with two copies of each key (kring-two-copies) and through
-a gateway (kring-rest); handler is a bare net/http and chi server. Redis is measured as it is safest (redis: appendfsync always,
-and WAIT 1 after each write) and as it comes with an append-only file (redis-defaults: appendfsync everysec, no WAIT).
+Each round starts, loads, measures and stops every system, and the next round reverses the order. The systems give
+different guarantees, so each ratio notes how its two sides differ. Besides etcd and NATS, the tables name:
+  kring             Kring through its Go client
+  kring-two-copies  the same with two copies of each key
+  kring-rest        Kring through a gateway
+  handler           a bare net/http and chi server
+  redis             appendfsync always, and WAIT 1 after each write
+  redis-defaults    appendfsync everysec, without WAIT
 
-Systems promise different things. What each does is printed beside its figures, and every ratio says in what the two sides differ.
+Select steps with --steps:
+  put-64, put-256, get-64  closed loops with that many callers
+  a-64, b-64               YCSB A and B, with zipfian keys
+  put-half, get-half       open loops at half of etcd's peak rate in round 1
+  page, list               one caller lists 100 keys, or all; Redis uses SCAN,
+                           which is unordered
+  prefix-64                64 callers list the ten keys of a prefix
 
-Steps: put-64, put-256, get-64 (closed loops of so many callers), a-64, b-64 (YCSB A and B, zipfian), and put-half, get-half:
-open loops at half of the peak rate that etcd reached in the first round; page and list (one caller lists 100 keys, or all;
-Redis by SCAN, which has no order); prefix-64 (64 callers list the ten keys of a prefix). --steps chooses some.
-
-put-4k, put-16k, put-256k and get-256k have 64 callers and values of their own size. They compare Kring with etcd.
+put-4k, put-16k, put-256k and get-256k compare Kring with etcd, using 64 callers and values of that size.
 
 Six steps measure transactions:
   transfer-64    64 callers read two random keys, and write both if they are
@@ -75,15 +81,15 @@ func newCompare() *cobra.Command {
 	f := compareFlags{experimentFlags: experimentFlags{place: experiment.ComparePlace, command: compareGiven}}
 	f.summary.place = experiment.SummaryPlace
 	cmd := &cobra.Command{
-		Use: "compare", Short: "Measure Kring beside etcd, Redis Cluster and NATS", Long: compareHelp, Example: compareExamples,
+		Use: "compare", Short: "Compare Kring with etcd, Redis Cluster and NATS", Long: compareHelp, Example: compareExamples,
 		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
 	f.register(cmd, &f.config.Data)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&f.peers, "peers", experiment.Peers(), "to measure beside Kring: some of "+strings.Join(experiment.Peers(), ", ")+"; '' for none")
-	flags.StringSliceVar(&f.steps, "steps", nil, "some of "+strings.Join(experiment.StepNames(), ", ")+" (all)")
-	flags.IntVar(&f.config.Rounds, "rounds", 3, "times that each system is measured")
+	flags.StringSliceVar(&f.peers, "peers", experiment.Peers(), "stores to compare with: any of "+strings.Join(experiment.Peers(), ", ")+"; '' for none")
+	flags.StringSliceVar(&f.steps, "steps", nil, "what to measure: any of "+strings.Join(experiment.StepNames(), ", ")+" (all)")
+	flags.IntVar(&f.config.Rounds, "rounds", 3, "number of measurements of each system")
 	config.MayBeEmpty(flags, "peers")
 	flags.StringVar(&f.binaries, "binaries", "", "directory of "+peerBinary+", etcd and nats-server (peers or bin/peers, beside kring or here)")
 	flags.StringVar(&f.baseline, "baseline", "", "another build of kring to compare with, such as the last release")

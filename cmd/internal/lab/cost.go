@@ -13,14 +13,16 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const costHelp = `Measure what a request costs against the number of nodes (3, 5, 9), the size of values (16 B to 1 MiB) and the number of keys
-(10,000 to 1,000,000; 10,000,000 too with --many-keys). Each point is a cluster of processes of its own on this machine, loaded, measured
-with PUT and GET from 64 callers of the Go client (against the number of nodes also in open loops at --rate), and stopped. Printed are
-CPU microseconds a request by role, throughput, p99, memory and bytes written to disk; --html draws them.
+const costHelp = `Measure how the cost of a request depends on the number of nodes, the value size and the number of
+keys. For each data point, the command starts a temporary cluster on this machine, loads it, and measures PUT and GET
+with 64 callers of the Go client. Node counts are also measured in an open loop at --rate.
 
-With the defaults it takes about 10 minutes; 10,000,000 keys take some 10 minutes more to load, and several GB of disk. --axes, --nodes,
---value-sizes, --key-counts and --duration make it shorter. If it is ended, or a point fails, --json and --html keep what was measured by
-then, and say so; --markdown leaves the page as it is.`
+The tables show CPU microseconds per request for each role, throughput, p99 latency, memory and bytes written to disk.
+--html plots them.
+
+The defaults take about 10 minutes, and --many-keys adds about 10 minutes and several GB of disk space. For a shorter
+run, use --axes, --nodes, --value-sizes, --key-counts or --duration. If the run is interrupted or fails, --json and
+--html save the results so far and mark them as incomplete, while --markdown leaves its page unchanged.`
 
 type costFlags struct {
 	experimentFlags
@@ -34,7 +36,7 @@ func newCost() *cobra.Command {
 	f := costFlags{experimentFlags: experimentFlags{place: experiment.CostPlace, command: commandGiven}}
 	values := experiment.DefaultCostAxes()
 	cmd := &cobra.Command{
-		Use: "cost", Short: "Measure cost against nodes, value size and keys", Long: costHelp,
+		Use: "cost", Short: "Measure request cost by node count, value size and key count", Long: costHelp,
 		Example: `  kring bench cost --html c.html --markdown bench/results/cost.md
   kring bench cost --axes nodes --nodes 3,6 --rate 1000
   kring bench cost --axes keys --many-keys --duration 10s
@@ -45,13 +47,13 @@ func newCost() *cobra.Command {
 	f.register(cmd, &f.config.Data)
 	f.registerQuick(cmd)
 	flags := cmd.Flags()
-	flags.Float64Var(&f.config.Rate, "rate", 2000, "of the open loops, operations a second")
-	flags.StringSliceVar(&f.axes, "axes", experiment.Axes(), "some of "+strings.Join(experiment.Axes(), ", "))
-	flags.IntSliceVar(&f.values.Nodes, "nodes", values.Nodes, "numbers of nodes")
+	flags.Float64Var(&f.config.Rate, "rate", 2000, "operations per second in the open loops")
+	flags.StringSliceVar(&f.axes, "axes", experiment.Axes(), "what to measure: any of "+strings.Join(experiment.Axes(), ", "))
+	flags.IntSliceVar(&f.values.Nodes, "nodes", values.Nodes, "node counts to measure")
 	flags.IntSliceVar(&f.values.ValueSizes, "value-sizes", values.ValueSizes, "sizes of values in bytes; 10,000 keys, fewer where they would be more than 128 MiB")
 	config.Sizes(flags, "value-sizes")
-	flags.UintSliceVar(&f.values.Keys, "key-counts", values.Keys, "numbers of keys")
-	flags.BoolVar(&f.many, "many-keys", false, "10,000,000 keys too")
+	flags.UintSliceVar(&f.values.Keys, "key-counts", values.Keys, "key counts to measure")
+	flags.BoolVar(&f.many, "many-keys", false, "also measure 10,000,000 keys")
 	flags.StringVar(&f.html, "html", "", "also write a page with plots to this file; it needs no network")
 	return cmd
 }

@@ -18,19 +18,22 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 )
 
-const diffHelp = `Compare runs after a change with runs before it, figure by figure: the ratio of the geometric means, and the interval in which
-it lies (Student's, on the logarithms). All intervals hold together with a confidence of 95%. The command exits with 1 if a figure
-is worse by more than --bound and its interval excludes that nothing has changed. So equal sets fail at most once in twenty.
-For a change by half or more, only the variation of the runs before it counts as chance.
+const diffHelp = `Compare runs before and after a change, and exit with 1 on a regression. Both sides must have used
+the same settings.
 
-The last two rows compare the failures and the longest outage, whatever --bound is. The command exits with 1 if more operations
-fail than chance explains, or if an outage has grown by about a second. An operation that waits that long counts as an outage.
+For each figure, the command prints the ratio of the geometric means and its confidence interval (Student's t, on the
+logarithms). A figure has regressed if it is worse by more than --bound and its interval excludes 1. The intervals have
+a joint confidence of 95%, so an unchanged system fails at most one comparison in twenty. For a change by half or more,
+only the variation of the BEFORE runs counts as noise.
 
-Repeats make the interval: 'kring bench run --repeat 5 --json a.json' keeps five runs in one file, and each side may be
-several files, with commas between. Take repeats of both sides in turns, on one machine that does nothing else. With a single
-run on each side, the variation of its seconds stands in for repeats. If they are fewer than three, the ratio alone decides.
+The last two rows compare failures and the longest outage, regardless of --bound. They have regressed if more operations
+fail than chance explains, or if an outage has grown by about a second. An operation that waits that long counts as an
+outage.
 
-Runs that were not asked for the same are refused.`
+The intervals come from repeated runs. 'kring bench run --repeat 5 --json a.json' saves five runs in one file, and each
+side may list several files, separated by commas. Alternate between the two sides on an otherwise idle machine. With a
+single run on each side, the command uses the variation from second to second instead. For runs shorter than three
+seconds, the ratio alone decides.`
 
 func newDiff() *cobra.Command {
 	var (
@@ -65,7 +68,7 @@ func newDiff() *cobra.Command {
 			return errors.Join(err, regressions(all, bound))
 		},
 	}
-	cmd.Flags().Float64Var(&bound, "bound", 0.05, "by which part a figure may be worse")
+	cmd.Flags().Float64Var(&bound, "bound", 0.05, "fraction by which a figure may get worse")
 	config.Shares(cmd.Flags(), "bound")
 	cli.OutputFlag(cmd, &format)
 	return cmd

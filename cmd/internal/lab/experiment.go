@@ -28,23 +28,23 @@ func (f *experimentFlags) register(cmd *cobra.Command, data *experiment.Data) {
 	f.registerWithoutKeys(cmd, data)
 	flags := cmd.Flags()
 	flags.Uint64Var(&data.Keys, "keys", 100_000, "number of keys")
-	flags.IntVar(&data.ValueSize, "value-size", 128, "bytes of a value")
+	flags.IntVar(&data.ValueSize, "value-size", 128, "value size in bytes")
 	config.Sizes(flags, "value-size")
 }
 
 func (f *experimentFlags) registerWithoutKeys(cmd *cobra.Command, data *experiment.Data) {
 	flags := cmd.Flags()
-	flags.DurationVar(&data.Duration, "duration", 5*time.Second, "of each measurement")
-	flags.DurationVar(&data.WarmUp, "warm-up", time.Second, "before each measurement")
+	flags.DurationVar(&data.Duration, "duration", 5*time.Second, "duration of each measurement")
+	flags.DurationVar(&data.WarmUp, "warm-up", time.Second, "warm-up time before each measurement")
 	flags.Uint64Var(&data.Seed, "seed", 1, "the same seed chooses the same operations")
-	flags.StringVar(&f.dir, "dir", "", "directory on a disk for the servers' data (the system's temporary one)")
+	flags.StringVar(&f.dir, "dir", "", "directory on a disk for the servers' data (default: the temporary directory)")
 	flags.StringVar(&f.json, "json", "", "also write all figures to this file (- for standard output)")
 	flags.StringVar(&f.markdown, "markdown", "", f.page().usage())
 	flags.BoolVar(&f.quiet, "quiet", false, "print the tables only")
 }
 
 func (f *experimentFlags) registerQuick(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.quick, "quick", false, "all of it for a moment each, to see that it works; the figures say nothing")
+	cmd.Flags().BoolVar(&f.quick, "quick", false, "run each step briefly as a smoke test; the figures are meaningless")
 }
 
 // shorten applies --quick. It does not change flags that were given.

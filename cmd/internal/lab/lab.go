@@ -24,13 +24,13 @@ import (
 func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure a cluster, and check what it promised",
+		Short: "Benchmark a cluster, and verify its guarantees",
 		Args:  cli.Arguments(0, 0, "a subcommand"),
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	audit := &cobra.Command{
 		Use:   "audit",
-		Short: "Write keys, and later check that every acknowledged one is there",
+		Short: "Check that no acknowledged write is lost",
 		Args:  cli.Arguments(0, 0, "write or verify"),
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -79,8 +79,8 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&f.addresses, "addr", []string{cli.DefaultAddr}, "gateways, used in turn; redis: redis://HOST:PORT or rediss://HOST:PORT")
 	cmd.Flags().StringSliceVar(&f.coordinators, "coordinators", nil, "client: the coordinators' gRPC addresses, as kring dev prints them")
 	cmd.Flags().StringVar(&f.zone, "zone", "", "client: read from copies in this zone, as a gateway with --zone does")
-	cmd.Flags().IntVar(&f.connections, "connections", 0, "rest, redis: connections to each gateway at most (one for each operation under way unless given)")
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "of one request")
+	cmd.Flags().IntVar(&f.connections, "connections", 0, "rest, redis: maximum connections per gateway (default: one per operation in flight)")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "timeout of each request")
 	cli.SecretFlags(cmd, &f.ca, &f.token)
 }
 

@@ -22,17 +22,18 @@ type benchKeys struct {
 func (f *benchKeys) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.Uint64Var(&f.Count, "keys", 100_000, "number of keys")
-	flags.StringVar(&f.Prefix, "key-prefix", bench.DefaultKeyPrefix, "of every key")
-	flags.StringVar(&f.sizes, "value-size", "128", "bytes of a value, or uniform:LEAST-MOST, zipfian:LEAST-MOST, histogram:FILE")
+	flags.StringVar(&f.Prefix, "key-prefix", bench.DefaultKeyPrefix, "prefix of every key")
+	flags.StringVar(&f.sizes, "value-size", "128", "value size in bytes, or uniform:MIN-MAX, zipfian:MIN-MAX, histogram:FILE")
 	flags.Uint64Var(&f.seed, "seed", 1, "the same seed chooses the same operations and sizes")
 }
 
-const loadHelp = `Write each key once, for 'kring bench run' to work on, and return when all are acknowledged. A refused write is tried again
-(--attempts); a load that ends without an error has written every key. The same --keys, --key-prefix, --value-size and --seed
-make the same keys and values. --first continues where another load ended, or shares one among machines; --rate spares a
-cluster that has other users.
+const loadHelp = `Load test data for 'kring bench run'. The command writes each key once, retries refused writes
+(--attempts), and succeeds only if every write is acknowledged.
 
-A load overwrites its keys, whatever they hold. 'kring bench clean' removes them.`
+The same --keys, --key-prefix, --value-size and --seed produce the same data. Use --first to continue an earlier load or
+to split one across machines, and --rate to limit the impact on other clients.
+
+Existing keys with the same names are overwritten. 'kring bench clean' removes the test data.`
 
 func newLoad() *cobra.Command {
 	var (
@@ -42,7 +43,7 @@ func newLoad() *cobra.Command {
 		quiet  bool
 	)
 	cmd := &cobra.Command{
-		Use: "load", Short: "Write the keys that runs work on", Long: loadHelp,
+		Use: "load", Short: "Load test data", Long: loadHelp,
 		Example: `  kring bench load --keys 1000000 --value-size 1024
   kring bench load --first 1000000 --keys 500000 --rate 2000`,
 		Args: cli.Arguments(0, 0, "flags only"),
@@ -73,10 +74,10 @@ func newLoad() *cobra.Command {
 	target.register(cmd)
 	keys.register(cmd)
 	flags := cmd.Flags()
-	flags.Uint64Var(&config.First, "first", 0, "number of the first key: --keys of them are written from there on")
-	flags.IntVar(&config.Workers, "workers", 64, "writes at a time")
-	flags.IntVar(&config.Attempts, "attempts", 10, "for one key, after errors that a retry may help")
-	flags.Float64Var(&config.Rate, "rate", 0, "writes a second at most; 0: as fast as they are answered")
+	flags.Uint64Var(&config.First, "first", 0, "number of the first key to write")
+	flags.IntVar(&config.Workers, "workers", 64, "concurrent writes")
+	flags.IntVar(&config.Attempts, "attempts", 10, "maximum attempts per key, for retryable errors")
+	flags.Float64Var(&config.Rate, "rate", 0, "maximum writes per second; 0: no limit")
 	flags.BoolVar(&quiet, "quiet", false, "print the last line only")
 	return cmd
 }

@@ -23,9 +23,9 @@ func (f *benchOutputs) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.json, "json", "", "also write the result to this file (- for standard output)")
 	flags.StringVar(&f.html, "html", "", "also write a page with plots to this file; it needs no network")
-	flags.StringVar(&f.csv, "csv", "", "also write a line a second to this file")
+	flags.StringVar(&f.csv, "csv", "", "also write each second's results to this CSV file")
 	flags.StringVar(&f.histograms, "hlog", "", "also write each second's latencies to this file, in HdrHistogram's log format")
-	flags.BoolVar(&f.lines, "lines", false, "a line a second, on a terminal too")
+	flags.BoolVar(&f.lines, "lines", false, "print one line per second, even on a terminal")
 }
 
 // benchOutput writes the figures of a run to the terminal and to files.

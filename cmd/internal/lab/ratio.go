@@ -18,10 +18,11 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-const ratioHelp = `Read two URLs under the same closed loop, in turns, and print the ratio of their throughput, round by round and its
-median. {key} in a URL's path stands for one of --keys keys, evenly chosen, as 'kring bench run --load' writes them.
+const ratioHelp = `Compare the read throughput of two URLs. The command alternates between them with the same closed
+loop, and prints each round's ratio and the median. {key} in a URL's path stands for a random one of the keys that
+'kring bench load' writes.
 
-What a gateway costs beside a bare handler:
+For example, to compare a gateway with a bare HTTP handler:
 
   kring bench handler --http 127.0.0.1:9090 &
   kring bench ratio --a 'http://127.0.0.1:8080/v1/kv/{key}' \
@@ -36,7 +37,7 @@ func newRatio() *cobra.Command {
 		format      string
 	)
 	cmd := &cobra.Command{
-		Use: "ratio", Short: "Compare the reads of two URLs in one run", Long: ratioHelp,
+		Use: "ratio", Short: "Compare the read throughput of two URLs", Long: ratioHelp,
 		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			targetA, err := bench.NewURL(a, connections)
@@ -74,14 +75,14 @@ func newRatio() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&a, "a", cli.DefaultAddr+"/v1/kv/{key}", "URL that is compared")
-	flags.StringVar(&b, "b", "http://127.0.0.1:9090/v1/kv/{key}", "URL that it is compared with")
-	flags.IntVar(&connections, "connections", 64, "to each")
-	flags.DurationVar(&config.Duration, "duration", 5*time.Second, "of one turn")
-	flags.DurationVar(&config.WarmUp, "warm-up", 500*time.Millisecond, "before each turn")
-	flags.IntVar(&config.Rounds, "rounds", 3, "turns of each")
+	flags.StringVar(&a, "a", cli.DefaultAddr+"/v1/kv/{key}", "URL to measure")
+	flags.StringVar(&b, "b", "http://127.0.0.1:9090/v1/kv/{key}", "URL of the baseline")
+	flags.IntVar(&connections, "connections", 64, "connections to each URL")
+	flags.DurationVar(&config.Duration, "duration", 5*time.Second, "duration of each measurement")
+	flags.DurationVar(&config.WarmUp, "warm-up", 500*time.Millisecond, "warm-up time before each measurement")
+	flags.IntVar(&config.Rounds, "rounds", 3, "number of measurements of each URL")
 	flags.Uint64Var(&keys.Count, "keys", 100_000, "number of keys for {key}")
-	flags.StringVar(&keys.Prefix, "key-prefix", bench.DefaultKeyPrefix, "of every key")
+	flags.StringVar(&keys.Prefix, "key-prefix", bench.DefaultKeyPrefix, "prefix of every key")
 	cli.OutputFlag(cmd, &format)
 	return cmd
 }
@@ -93,7 +94,7 @@ func newHandler() *cobra.Command {
 		insecure bool
 	)
 	cmd := &cobra.Command{
-		Use: "handler", Short: "Serve one value from memory, to compare a gateway with",
+		Use: "handler", Short: "Serve one value from memory, as a baseline for a gateway",
 		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			listener, err := service.Listen(address, insecure)
@@ -109,10 +110,10 @@ func newHandler() *cobra.Command {
 			return serveUntil(ctx, listener, bench.NewBareHandler(size))
 		},
 	}
-	cmd.Flags().StringVar(&address, "http", "127.0.0.1:9090", "where to listen")
-	cmd.Flags().IntVar(&size, "value-size", 128, "bytes of the value")
+	cmd.Flags().StringVar(&address, "http", "127.0.0.1:9090", "IP:PORT to listen on")
+	cmd.Flags().IntVar(&size, "value-size", 128, "value size in bytes")
 	config.Sizes(cmd.Flags(), "value-size")
-	cmd.Flags().BoolVar(&insecure, "insecure", false, "listen where other machines can reach it")
+	cmd.Flags().BoolVar(&insecure, "insecure", false, "allow other machines to connect")
 	return cmd
 }
 

@@ -17,15 +17,22 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const reportHelp = `Draw a result that --json wrote as one HTML page: the verdict, throughput and latency over time with the cluster's events,
-latency by percentile, CPU and memory of the members, a scenario's steps and moves, a sweep's knee, or what 'kring bench cost' measured. The page
-holds everything: no script, nothing loaded. --html of these commands writes it at once. If the file has
-several results, as after --repeat, the page lists their verdicts and then draws each.`
+const reportHelp = `Turn a result that was saved with --json into a self-contained HTML page. Depending on the
+benchmark, the page shows:
+
+  - the verdict, and latency by percentile
+  - throughput and latency over time, with the cluster's events
+  - CPU and memory of the members
+  - the steps and moves of a scenario, or the knee of a sweep
+  - the plots of 'kring bench cost'
+
+If the file has several results, as after --repeat, the page lists their verdicts and then shows each one. To get the
+page directly, pass --html to the benchmark.`
 
 func newReport() *cobra.Command {
 	var path string
 	cmd := &cobra.Command{
-		Use: "report RESULT", Short: "Draw a result as an HTML page", Long: reportHelp,
+		Use: "report RESULT", Short: "Turn a saved result into an HTML page", Long: reportHelp,
 		Example: `  kring bench run --workload a --rate 2000 --json a.json
   kring bench report a.json --html a.html`,
 		Args: cli.Arguments(1, 1, "the file that --json wrote"),
@@ -46,7 +53,7 @@ func newReport() *cobra.Command {
 			return errors.Join(err, files.close())
 		},
 	}
-	cmd.Flags().StringVar(&path, "html", "", "the file to write (standard output unless given)")
+	cmd.Flags().StringVar(&path, "html", "", "file to write (default: standard output)")
 	return cmd
 }
 

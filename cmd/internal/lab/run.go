@@ -17,13 +17,14 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 )
 
-const runHelp = `Load a cluster and measure it. The command prints a line a second and the cluster's events, then a summary and a verdict.
+const runHelp = `Run a load test against a cluster. The command prints each second's results and the cluster's events,
+and ends with a summary and a verdict.
 
-With --rate the loop is open: operations start on a schedule, and latency counts from the time they were meant to start, so
-that a stall of the cluster shows in full (service time, from the real start, is printed beside it). With --closed, each of
-so many workers starts its next operation when the last has ended: that shows the highest throughput, and its p99 hides stalls.
+--rate runs an open loop: operations start on a schedule, and latency counts from the scheduled start, so stalls show in
+full. The service time, counted from the actual start, is printed too. --closed runs a closed loop: each worker starts
+an operation when its previous one ends. This finds the peak throughput, but its p99 hides stalls.
 
-Workloads, those of one letter as in YCSB, with its zipfian keys unless said otherwise:
+Workloads a to f follow YCSB, and use zipfian keys unless noted:
   a     half reads, half updates
   b     95% reads, 5% updates
   c     reads
@@ -32,14 +33,14 @@ Workloads, those of one letter as in YCSB, with its zipfian keys unless said oth
   f     half reads, half reads followed by an update of the key (rmw)
   get   reads, uniform
   put   updates, uniform
-  incr  adds to numbers of its own
+  incr  increments counters
   page  lists 100 keys at a time
   list  lists all keys at a time
   prefix  lists the ten keys of a prefix, with their values
 
---reads 80% takes any share of reads instead, with uniform keys.
+--reads 80% sets a custom share of reads instead, with uniform keys.
 
-Workloads of transactions, with uniform keys. They need cluster level 6:
+Transaction workloads, with uniform keys:
   transfer  reads two keys, and writes both if they are unchanged; after a
             conflict, it starts again
   pair      writes two keys
@@ -53,14 +54,14 @@ Thresholds: if the run misses --max-p99, --max-failed or --min-rate, the command
 never sent count against them. A run with thresholds also fails if it is interrupted before its --duration ends, or in an
 outage. Without thresholds, a slow run exits with 0.
 
---sweep runs one open loop after the other, faster each time, until p99 or the throughput says that the rate is not held;
-then it halves the gap to find the knee, the highest rate that is held. If the generator was the limit, the knee is a lower bound.
---sweep-beyond 3 continues up to three times the knee, and --html plots what succeeds against what is offered.
+--sweep finds the knee, the highest rate that the cluster sustains. It runs open loops at rising rates until latency or
+throughput misses its target, and then bisects the last interval. If the load generator was the bottleneck, the knee is
+a lower bound. --sweep-beyond 3 continues up to three times the knee, and --html plots throughput against offered load.
 
 Zones: name one gateway of each zone in --addr. Requests use them in turn, and the summary has each zone's share of near reads.
 
-On a terminal the run is drawn over itself each second; --lines prints a line a second as elsewhere. CPU, memory and disk of the
-members are measured where kring dev runs them; --process names others.
+On a terminal, the display refreshes every second; --lines prints one line per second instead. The command also measures
+the CPU, memory and disk use of members that kring dev runs. Name other processes with --process.
 
 --distribution: uniform, zipfian, latest (the key added last is the most popular) or hotspot (80% of the operations on 20%
 of the keys: --hot-operations, --hot-keys). --value-size: bytes, or uniform:16-4096, zipfian:16-4096 (small ones are the
@@ -104,7 +105,7 @@ type runFlags struct {
 func newRun() *cobra.Command {
 	var f runFlags
 	cmd := &cobra.Command{
-		Use: "run", Short: "Load a cluster and measure it", Long: runHelp, Example: runExamples,
+		Use: "run", Short: "Run a load test", Long: runHelp, Example: runExamples,
 		Args: cli.Arguments(0, 0, "flags only"),
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd) },
 	}
@@ -115,22 +116,22 @@ func newRun() *cobra.Command {
 	seed.DefValue, seed.Usage = "0", seed.Usage+" (a new one unless given)"
 	flags.StringVar(&f.workload, "workload", "a", strings.Join(bench.WorkloadNames(), ", "))
 	flags.StringVar(&f.reads, "reads", "", "instead of --workload: this share of reads, such as 80%; the rest are updates")
-	flags.StringVar(&f.distribution, "distribution", "", "of keys: uniform, zipfian, latest, hotspot (the workload's own unless given)")
-	flags.Float64Var(&f.hot.Keys, "hot-keys", bench.DefaultHot.Keys, "hotspot: share of the keys")
-	flags.Float64Var(&f.hot.Operations, "hot-operations", bench.DefaultHot.Operations, "hotspot: share of the operations that they get")
+	flags.StringVar(&f.distribution, "distribution", "", "key distribution: uniform, zipfian, latest or hotspot (default: the workload's)")
+	flags.Float64Var(&f.hot.Keys, "hot-keys", bench.DefaultHot.Keys, "hotspot: share of the keys that are hot")
+	flags.Float64Var(&f.hot.Operations, "hot-operations", bench.DefaultHot.Operations, "hotspot: share of the operations on hot keys")
 	config.Shares(flags, "hot-keys", "hot-operations")
 	flags.Float64Var(&f.pace.Rate, "rate", 0, "open loop: operations a second")
 	f.sweep.register(cmd)
 	flags.IntVar(&f.closed, "closed", 0, "closed loop: workers (64 if neither this nor --rate is given)")
-	flags.IntVar(&f.outstanding, "outstanding", defaultOutstanding, "open loop: operations under way at most")
+	flags.IntVar(&f.outstanding, "outstanding", defaultOutstanding, "open loop: maximum operations in flight")
 	flags.DurationVar(&f.pace.MaxLag, "max-lag", 10*time.Second, "open loop: operations that are later than this are skipped")
-	flags.DurationVar(&f.warmUp, "warm-up", 0, "load before the measured part")
-	flags.DurationVar(&f.duration, "duration", 10*time.Second, "of the measured part; 0: until interrupted")
+	flags.DurationVar(&f.warmUp, "warm-up", 0, "warm-up time before the measurement")
+	flags.DurationVar(&f.duration, "duration", 10*time.Second, "duration of the measurement; 0: until interrupted")
 	flags.BoolVar(&f.load, "load", false, "first write every key, whatever it holds (otherwise only missing keys are written)")
 	flags.BoolVar(&f.noLoad, "no-load", false, "neither check nor load the keys: reads of missing keys fail with not_found")
 	flags.BoolVar(&f.clean, "clean", false, "afterwards remove the keys of --keys, and those that this run has inserted")
 	flags.BoolVar(&f.unverified, "no-verify", false, "do not check the values read")
-	flags.IntVar(&f.repeat, "repeat", 1, "runs, one after the other; --json keeps them all, for kring bench diff")
+	flags.IntVar(&f.repeat, "repeat", 1, "number of runs; --json saves them all for kring bench diff")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the summary only")
 	f.thresholds.register(cmd)
 	f.outputs.register(cmd)

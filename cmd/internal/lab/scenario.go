@@ -18,13 +18,18 @@ import (
 	"github.com/kringdb/kring/cmd/internal/service"
 )
 
-const scenarioHelp = `Start a cluster of processes on this machine, load it, change it meanwhile as a file says, and report what users saw: how
-long until the cluster noticed, until every sampled key could be written again and until all copies were in place, the
-bytes that moved against the least possible, the slowest second, failed requests, acknowledged writes that were lost, and
-whether the histories of the sampled keys are linearizable (by Porcupine). It ends with 1 if a write was lost, a check was
-violated, or not everything was in its place in the end.
+const scenarioHelp = `Run a scenario, such as a failover, on a temporary cluster under load. The report shows:
 
-Ready: grow, shrink, failover, rolling-restart and no-coordinators; --print shows one, to begin a file of your own with:
+  - the time until the cluster detected each event, until every sampled key
+    was writable again, and until all copies were in place
+  - the bytes that moved, compared with the minimum needed
+  - the slowest second, failed requests and lost writes
+  - whether the histories of the sampled keys are linearizable (Porcupine)
+
+The exit code is 1 if an acknowledged write was lost, a check failed, or the cluster had not settled by the end.
+
+The built-in scenarios are grow, shrink, failover, rolling-restart and no-coordinators. To write your own, start from
+the output of --print, or from this file:
 
   name: mine
   cluster: {coordinators: 3, nodes: 3, gateways: 2}
@@ -35,8 +40,9 @@ Ready: grow, shrink, failover, rolling-restart and no-coordinators; --print show
     60s: drain n2
     90s: [kill -9 n4, stop coordinators]
 
-Events: add node, drain, remove, kill -9, stop, start, restart, pause, resume and a member (n1, c1, g1; kill -9, stop and
-start take coordinators, for all of them), and rolling restart.`
+An event is "add node", "rolling restart", or an action followed by a member, such as n1, c1 or g1. The actions are
+drain, remove, kill -9, stop, start, restart, pause and resume. With kill -9, stop and start, "coordinators" selects all
+coordinators.`
 
 type scenarioFlags struct {
 	list, print, quiet bool
@@ -48,7 +54,7 @@ type scenarioFlags struct {
 func newScenario() *cobra.Command {
 	var f scenarioFlags
 	cmd := &cobra.Command{
-		Use: "scenario NAME|FILE", Short: "Change a cluster under load, and report what users saw", Long: scenarioHelp,
+		Use: "scenario NAME|FILE", Short: "Measure failovers and resizing on a temporary cluster", Long: scenarioHelp,
 		Example: `  kring bench scenario failover --html failover.html
   kring bench scenario grow --print > mine.yaml
   kring bench scenario mine.yaml --json mine.json`,
@@ -64,10 +70,10 @@ func newScenario() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&f.list, "list", false, "list the ready scenarios")
-	flags.BoolVar(&f.print, "print", false, "print the scenario's file and end")
-	flags.Float64Var(&f.rate, "rate", 0, "operations a second, instead of the file's")
-	flags.Uint64Var(&f.seed, "seed", 0, "instead of the file's")
+	flags.BoolVar(&f.list, "list", false, "list the built-in scenarios")
+	flags.BoolVar(&f.print, "print", false, "print the scenario's file and exit")
+	flags.Float64Var(&f.rate, "rate", 0, "operations per second; overrides the file")
+	flags.Uint64Var(&f.seed, "seed", 0, "random seed; overrides the file")
 	flags.BoolVar(&f.quiet, "quiet", false, "print the summary only")
 	f.outputs.register(cmd)
 	return cmd

@@ -23,12 +23,12 @@ type sweepFlags struct {
 
 func (f *sweepFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVar(&f.on, "sweep", false, "find the knee, the highest rate that is held: open loops of --duration each at rising rates, "+
-		"from --rate on (unless given, a tenth of what a closed loop reaches)")
-	flags.Float64Var(&f.growth, "sweep-growth", 1.5, "sweep: each rate is so many times the last")
-	flags.Float64Var(&f.beyond, "sweep-beyond", 0, "sweep: continue into overload, up to so many times the knee")
-	flags.IntVar(&f.refine, "sweep-refine", 3, "sweep: how often the gap around the knee is halved; 0: never")
-	flags.DurationVar(&f.limit, "p99-limit", 0, "sweep: a rate with a higher p99 is not held (ten times the first rate's unless given)")
+	flags.BoolVar(&f.on, "sweep", false, "find the knee, the highest sustained rate: open loops of --duration each at rising rates, "+
+		"starting at --rate (default: a tenth of a closed loop's throughput)")
+	flags.Float64Var(&f.growth, "sweep-growth", 1.5, "sweep: factor by which the rate grows at each step")
+	flags.Float64Var(&f.beyond, "sweep-beyond", 0, "sweep: continue into overload, up to this multiple of the knee")
+	flags.IntVar(&f.refine, "sweep-refine", 3, "sweep: number of bisection steps around the knee")
+	flags.DurationVar(&f.limit, "p99-limit", 0, "sweep: highest acceptable p99 (default: ten times the p99 at the first rate)")
 }
 
 // check returns an error for a sweep that cannot run, before any key is loaded.

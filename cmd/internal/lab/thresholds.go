@@ -19,7 +19,7 @@ func (f *thresholdFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.DurationVar(&f.limits.MaxP99, "max-p99", 0, "exit with 1 if p99 is above this latency; operations without an answer count as the slowest")
 	flags.StringVar(&f.maxFailed, "max-failed", "", "exit with 1 if more operations fail, hang or are never sent: a number, such as 0, or a share, such as 0.1%")
-	flags.Float64Var(&f.limits.MinRate, "min-rate", 0, "exit with 1 unless this many operations a second are held")
+	flags.Float64Var(&f.limits.MinRate, "min-rate", 0, "exit with 1 unless this many operations per second are sustained")
 }
 
 // parse returns the thresholds for a run at this rate, which is 0 for a closed loop.

@@ -48,9 +48,9 @@ func newVolume() *cobra.Command {
 	}
 	f.registerWithoutKeys(cmd, &f.config.Data)
 	flags := cmd.Flags()
-	flags.IntVar(&f.config.ValueSize, "value-size", 4096, "bytes of a value")
+	flags.IntVar(&f.config.ValueSize, "value-size", 4096, "value size in bytes")
 	config.Sizes(flags, "value-size")
-	flags.Float64SliceVar(&f.gigabytes, "gigabytes", []float64{1, 10}, "the volumes")
+	flags.Float64SliceVar(&f.gigabytes, "gigabytes", []float64{1, 10}, "data volumes to measure, in gigabytes")
 	flags.DurationVar(&f.config.Patience, "patience", 10*time.Minute, "longest wait for the node to start or to free space")
 	return cmd
 }
