@@ -210,7 +210,7 @@ func loopText(s Settings) string {
 	if s.Loop == "open" {
 		return fmt.Sprintf("open loop at %.0f/s, at most %d under way", s.Rate, s.Workers)
 	}
-	return fmt.Sprintf("closed loop, %d workers", s.Workers)
+	return "closed loop, " + wording.Plural(s.Workers, "worker")
 }
 
 // formatMicros formats microseconds with a unit that suits them.

@@ -58,7 +58,7 @@ func ParseSizes(text string) (Sizes, error) {
 		least, err := parseSize(from)
 		most, errMost := parseSize(to)
 		if err := errors.Join(err, errMost); !ok || err != nil || least >= most {
-			return Sizes{}, fmt.Errorf("value sizes %q: write %s:LEAST-MOST, in bytes", text, kind)
+			return Sizes{}, fmt.Errorf("value sizes %q: write %s:MIN-MAX, in bytes", text, kind)
 		}
 		s := Sizes{kind: kind, least: least, most: most}
 		n := uint64(most - least + 1)
@@ -72,7 +72,7 @@ func ParseSizes(text string) (Sizes, error) {
 		defer f.Close() //nolint:errcheck // only read
 		return readSizes(rest, f)
 	}
-	return Sizes{}, fmt.Errorf("value sizes %q: write a number of bytes, uniform:LEAST-MOST, zipfian:LEAST-MOST or histogram:FILE", text)
+	return Sizes{}, fmt.Errorf("value sizes %q: write a number of bytes, uniform:MIN-MAX, zipfian:MIN-MAX or histogram:FILE", text)
 }
 
 func parseSize(text string) (int, error) {

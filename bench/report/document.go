@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // Document is the content of a page. One of Result, Sweep and Study is required.
@@ -283,7 +284,7 @@ func loop(s bench.Settings) string {
 	if s.Loop == "open" {
 		return fmt.Sprintf("open loop at %s/s", count(s.Rate))
 	}
-	return fmt.Sprintf("closed loop, %d workers", s.Workers)
+	return "closed loop, " + wording.Plural(s.Workers, "worker")
 }
 
 func errorsText(errors map[string]uint64) string {

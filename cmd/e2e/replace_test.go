@@ -58,7 +58,7 @@ func TestReplace(t *testing.T) {
 	requireNoneFailed(t, counts)
 	require.Equal(t, held, tally.total(), "each copy moves once: %v", tally.began)
 	require.Equal(t, int(b.Topology().Replicas), tally.least)
-	require.Regexp(t, fmt.Sprintf(`moved %d copies .*; minimum: %d copies`, held, held), replace.Stdout.(*bytes.Buffer).String())
+	require.Regexp(t, fmt.Sprintf(`moved %d copies .*; an ideal plan moves %d copies`, held, held), replace.Stdout.(*bytes.Buffer).String())
 }
 
 // hasOperation reports whether an operation of that kind has begun.

@@ -25,7 +25,8 @@ and writes. Run 1, 3 or 5 of them.
 
 A cluster forms automatically once --bootstrap-coordinators coordinators with empty directories and --bootstrap-nodes
 nodes have found each other. The --bootstrap flags, --partitions, --replicas and --min-insync apply at that moment
-only. If coordinators with empty directories meet nodes of an existing cluster, they found no cluster: restore them.
+only. If coordinators with empty directories meet nodes of an existing cluster, they do not form a new one:
+restore them.
 
 To add a coordinator to a running cluster, start it with --bootstrap-coordinators 0 and --join. Then run 'kring
 coordinator add ID'. 'kring coordinators' lists them.`
@@ -90,7 +91,7 @@ func newCoordinator() *cobra.Command {
 	f.Uint32Var(&config.Partitions, "partitions", defaults.Partitions, "number of partitions of a new cluster; it can never change")
 	f.Uint32Var(&config.Replicas, "replicas", defaults.Replicas, "copies of each partition of a new cluster")
 	f.Uint32Var(&config.MinInSync, "min-insync", defaults.MinInSync, "in-sync copies that a partition needs to serve, in a new cluster")
-	f.Uint32Var(&config.GroupSize, "group-size", 0, "keep each partition of a new cluster within a group of at least so many nodes; 0: no groups")
+	f.Uint32Var(&config.GroupSize, "group-size", 0, "keep each partition of a new cluster within a group of at least this many nodes; 0: no groups")
 	f.DurationVar(&config.SilentAfter, "silent-after", defaults.SilentAfter,
 		"a node is down after this time without heartbeats, if gossip or another node cannot reach it either")
 	f.DurationVar(&config.HungAfter, "hung-after", defaults.HungAfter,

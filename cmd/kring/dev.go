@@ -23,6 +23,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/cmd/internal/sample"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/ring/client"
 )
 
 const devHelp = `Run a whole cluster on this machine until Ctrl-C: by default one coordinator, three nodes and one gateway in this
@@ -157,7 +158,7 @@ func (f *devFlags) settle(cmd *cobra.Command) error {
 		return exit.With(exit.Usage, fmt.Errorf("--http: %w", err))
 	}
 	if size := f.gateway.MaxValueBytes; size < 1 || size > largestValue {
-		return exit.Usagef("--max-value-bytes is %d: use 1 to 16M", size)
+		return exit.Usagef("--max-value-bytes is %d: use 1 to %dM", size, largestValue>>20)
 	}
 	if f.demo && !cmd.Flags().Changed("processes") {
 		f.processes = true
@@ -165,7 +166,7 @@ func (f *devFlags) settle(cmd *cobra.Command) error {
 	return nil
 }
 
-const largestValue = 16 << 20
+const largestValue = client.MaxValueBytes
 
 // checkHTTP checks that the first gateway's address, which users know, is free before any member starts. It replaces
 // port 0 with a free port.

@@ -73,7 +73,7 @@ func (d *dev) ready() {
 	if t.Replicas == 1 {
 		copies = "one copy of each"
 	}
-	d.printf("Ready after %.1f s: %d partitions, %s.\n", time.Since(d.began).Seconds(), t.Partitions, copies)
+	d.printf("Ready after %.1f s: %s, %s.\n", time.Since(d.began).Seconds(), wording.Plural(t.Partitions, "partition"), copies)
 	k, addr, nodes := cli.ProgramName(), "", t.Of(local.Node)
 	if d.address() != cli.DefaultAddr {
 		addr = " --addr " + d.address()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strconv"
 	"time"
 
@@ -118,7 +119,8 @@ func requestFlags(flags *pflag.FlagSet, f *member.HTTP) {
 		"origins whose web pages may use this gateway (CORS), such as https://app.example.org; * allows any page to use keys")
 	flags.StringSliceVar(&f.TrustedProxies, "trusted-proxy", nil,
 		"addresses or ranges of proxies, such as 10.0.0.0/8; behind them, X-Forwarded-For tells clients without a token apart")
-	flags.Int64Var(&f.MaxValueBytes, "max-value-bytes", gateway.DefaultConfig().MaxValueBytes, "largest value, at most 16M")
+	flags.Int64Var(&f.MaxValueBytes, "max-value-bytes", gateway.DefaultConfig().MaxValueBytes,
+		fmt.Sprintf("largest value, at most %dM", largestValue>>20))
 	config.Sizes(flags, "max-value-bytes")
 }
 

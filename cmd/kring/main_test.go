@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli/clitest"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/ring/client"
 )
 
 var run, kring = clitest.Program(newRoot).Run, clitest.Program(newRoot).Output
@@ -25,6 +27,7 @@ func TestEveryCommandTeaches(t *testing.T) {
 			code, out, _ := kring(append(strings.Fields(c.CommandPath())[1:], "--help")...)
 			require.Equal(t, exit.OK, code)
 			require.Contains(t, out, "Usage:")
+			require.NotContains(t, out, "%!", "a format does not match its arguments")
 			for line := range strings.Lines(out) {
 				require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), output.Width, line)
 			}
@@ -34,6 +37,16 @@ func TestEveryCommandTeaches(t *testing.T) {
 		}
 	}
 	walk(newRoot())
+}
+
+func TestHelpStatesLimitsAndDefaults(t *testing.T) {
+	for command, want := range map[string]string{
+		"txn":   fmt.Sprintf("up to %d keys", client.MaxAtomicOps),
+		"token": "By default, a cluster is NOT protected",
+	} {
+		_, out, _ := kring(command, "--help")
+		require.Contains(t, out, want)
+	}
 }
 
 func TestUsageErrors(t *testing.T) {
@@ -65,7 +78,7 @@ func TestUsageErrors(t *testing.T) {
 		{"del k --idempotency-key " + strings.Repeat("k", 256), "at most 255"},
 		{"bench run --workload z", "unknown workload"},
 		{"bench run --distribution normal", "unknown distribution"},
-		{"bench run --value-size uniform:9-1", "LEAST-MOST"},
+		{"bench run --value-size uniform:9-1", "MIN-MAX"},
 		{"bench run --load --workload incr", "no numbers"},
 		{"bench run --sweep --closed 4", "a sweep is of open loops"},
 		{"bench run --sweep --sweep-growth 0.5", "must be above 1"},

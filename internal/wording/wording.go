@@ -7,10 +7,13 @@ import (
 	"strings"
 )
 
-// Plural returns a number with its noun: "1 node", "2 nodes".
-func Plural(n int, noun string) string {
+// Plural returns a number with its noun: "1 node", "2 nodes", "2 copies".
+func Plural[N ~int | ~int64 | ~uint16 | ~uint32 | ~uint64](n N, noun string) string {
 	if n == 1 {
 		return "1 " + noun
+	}
+	if stem, ok := strings.CutSuffix(noun, "y"); ok && strings.TrimRight(stem, "aeiou") == stem {
+		return fmt.Sprintf("%d %sies", n, stem)
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // benchKeys holds the flags that define the keys and values.
@@ -90,5 +91,6 @@ func benchLoad(ctx context.Context, c bench.LoadConfig, text io.Writer, quiet bo
 
 func printLoaded(text io.Writer, loaded bench.Loaded) {
 	seconds := loaded.Elapsed.Seconds()
-	fmt.Fprintf(text, "loaded %d keys in %.1f s: %.0f/s\n", loaded.Keys, seconds, float64(loaded.Keys)/max(seconds, 1e-9))
+	fmt.Fprintf(text, "loaded %s in %.1f s: %.0f/s\n",
+		wording.Plural(loaded.Keys, "key"), seconds, float64(loaded.Keys)/max(seconds, 1e-9))
 }

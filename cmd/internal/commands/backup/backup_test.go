@@ -105,7 +105,7 @@ func TestRebuildAsks(t *testing.T) {
 		return code, out.String(), errs.String()
 	}
 	found := []string{
-		"cluster     lost\n", "partitions  1, 1 copies each, 1 needed to write\n", "nodes       n1\n", "answered    n1\n",
+		"cluster     lost\n", "partitions  1, 1 copy each, 1 needed to write\n", "nodes       n1\n", "answered    n1\n",
 		"held by no node", "restored    2 times before\n", "not known   operations", "not known   weights and zones",
 	}
 	code, out, errs := with("", "--dry-run")

@@ -22,6 +22,7 @@ import (
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/internal/durable"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -31,7 +32,7 @@ only when it is complete, verified and synced. The command never overwrites a fi
 TARGET is a new file, a directory or s3://BUCKET/PREFIX. In the last two, the file is named coordinators-TIME, and may lie
 beside the backups of the keys. If TARGET is -, the backup goes to standard output, and its description to standard error.
 
-A backup is for the case that all coordinators' directories are lost. While most coordinators still run, do not
+You need this backup only if all coordinators' directories are lost. While most coordinators still run, do not
 restore one: replace the lost coordinators.`
 
 func newBackup() *cobra.Command {
@@ -93,7 +94,8 @@ func storeBackup(cmd *cobra.Command, path string, b []byte, description string) 
 }
 
 func describeBackup(h *kringv1.BackupHeader) string {
-	return fmt.Sprintf("cluster %s, %d nodes, %d partitions, table version %d, of %s by %s (kring %s)", h.GetClusterId(), h.GetNodes(),
+	return fmt.Sprintf("cluster %s, %s, %d partitions, table version %d, of %s by %s (kring %s)", h.GetClusterId(),
+		wording.Plural(h.GetNodes(), "node"),
 		h.GetPartitions(), h.GetTableVersion(), time.UnixMilli(h.GetUnixMillis()).UTC().Format(time.RFC3339), h.GetCoordinatorId(), h.GetRelease())
 }
 

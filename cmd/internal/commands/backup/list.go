@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/service"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const backupListHelp = `List the backups in TARGET, oldest first. ADDED is what a backup has written; NEEDS includes the files that it shares
@@ -114,7 +115,7 @@ func printBackups(w io.Writer, format string, t target.Target, infos []archive.S
 			moment, age = archive.Stamp(i.Moment), output.Span(max(time.Since(i.Moment), 0))
 		}
 		if i.Keys != nil {
-			state += fmt.Sprintf(", %d keys", *i.Keys)
+			state += ", " + wording.Plural(*i.Keys, "key")
 		}
 		state += describeContents(&i)
 		if i.Misdated {

@@ -49,7 +49,7 @@ func newReadOnly() *cobra.Command {
 		newFenceCommand(&cobra.Command{
 			Use: "off", Short: "Allow writes again", Example: "  kring readonly off",
 			Long: "Allow writes again. Do not do that after a standby has replaced this cluster: both would take writes.\n\n" +
-				"If the cluster has a continuous backup, the command first waits for 15 s, so that no standby still takes it for read-only.",
+				"If the cluster has a continuous backup, the command first waits for 15 s, so that no standby still considers it read-only.",
 		}, false))
 	return cmd
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/coordinator"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -135,11 +136,11 @@ func sayFound(w io.Writer, found *coordinator.Rebuilt) error {
 	}
 	lines := []string{
 		"cluster     " + s.ClusterID,
-		fmt.Sprintf("partitions  %d, %d copies each, %d needed to write", s.Partitions, s.Replicas, s.MinInSync),
+		fmt.Sprintf("partitions  %d, %s each, %d needed to write", s.Partitions, wording.Plural(s.Replicas, "copy"), s.MinInSync),
 		"nodes       " + strings.Join(found.Nodes, ", "),
 		"answered    " + strings.Join(found.Answered, ", "),
 		"table       " + table,
-		fmt.Sprintf("restored    %d times before", found.Restores),
+		fmt.Sprintf("restored    %s before", wording.Plural(found.Restores, "time")),
 		"tokens      " + tokensText(found),
 		"not known   operations under way, events, limits of moves, nodes and directories that were retired: only coordinators kept them",
 	}

@@ -13,16 +13,18 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/jsontext"
 )
 
-const eventsHelp = `Print the newest 4096 events: members that started or failed, failovers, operations and settings. A change has a few
-lines: its begin, its progress, what it waits for, and its end. --moves adds the single moves and handovers.
+var eventsHelp = fmt.Sprintf(`Print the newest %d events: members that started or failed, failovers, operations and settings. A change has a few
+lines: its start, its progress, what it waits for, and its end. --moves adds the single moves and handovers.
 
 With --follow, the command prints new events until Ctrl-C. It continues after failures of gateways (give several with
 --addr) and coordinators, and neither loses nor repeats an event. With -o json, each event is one line, and the single
-moves are always included.`
+moves are always included.`,
+	state.MaxEvents)
 
 func newEvents() *cobra.Command {
 	var a eventsFlags

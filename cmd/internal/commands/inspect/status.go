@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -31,7 +32,7 @@ const statusHelp = `Show the health of the cluster, what is wrong, and what help
   unknown    no coordinator answers; reads and writes continue
 
 Nodes with problems are down, "suspect" (late with heartbeats, perhaps down), "leaving" (shutting down cleanly),
-"sidelined" (slow, so no request waits for it), "full" (its disk is, so writes continue without it) or "joining" (catching
+"sidelined" (slow, so no request waits for it), "full" (out of disk space, so writes continue without it) or "joining" (catching
 up with missed writes). Partitions with problems are
 
   offline           every node with an up-to-date copy is down
@@ -44,7 +45,7 @@ For all partitions that do not serve, "waiting" gives the reason and "remedy" wh
 A "problem" makes requests fail or the next restart unsafe: a full disk, a coordinator without contact, a broken path, an
 invalid certificate. A "warning" becomes a problem unless you act, and leaves the cluster healthy.
 
-A "clash" is a member as which several processes run, such as one on a cloned machine. The first address is that of the
+A "clash" means that several processes use the same ID, as on a cloned machine. The first address is that of the
 process that remains the member. Stop the others, or give them an ID and a data directory of their own.
 
 In scripts, use 'kring wait --healthy'.`
@@ -90,7 +91,8 @@ func printStatus(w io.Writer, c *api.Cluster, more ...[]string) error {
 		add("gateways", "%d", *c.Gateways)
 	}
 	if c.Formed {
-		add("partitions", "%d, %d copies each, %d needed to write", c.Partitions.Total, c.Settings.Replicas, c.Settings.MinInSync)
+		add("partitions", "%d, %s each, %d needed to write",
+			c.Partitions.Total, wording.Plural(c.Settings.Replicas, "copy"), c.Settings.MinInSync)
 		add("table", "version %d", c.TableVersion)
 	}
 	if c.Primaries != nil {
@@ -177,7 +179,7 @@ func nodeProblemText(n *api.NodeProblem, now time.Time) string {
 		text = n.Kind
 	}
 	if n.Copies > 0 {
-		text += fmt.Sprintf(", %d copies", n.Copies)
+		text += ", " + wording.Plural(n.Copies, "copy")
 	}
 	if n.StandbyCopies > 0 {
 		text += fmt.Sprintf(", %d following the writes", n.StandbyCopies)

@@ -50,7 +50,7 @@ func newDu() *cobra.Command {
 		},
 	}
 	f.RegisterWith(cmd, duTimeout)
-	cmd.Flags().IntVarP(&f.limit, "limit", "n", 20, "show at most so many parts")
+	cmd.Flags().IntVarP(&f.limit, "limit", "n", 20, "show at most this many parts")
 	cli.CheckedOutputFlag(cmd, &f.format)
 	return cmd
 }

@@ -13,12 +13,13 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/records"
+	"github.com/kringdb/kring/cmd/internal/records/cells"
 	"github.com/kringdb/kring/cmd/internal/records/importer"
 	"github.com/kringdb/kring/cmd/internal/records/redis"
 	"github.com/kringdb/kring/cmd/internal/rest"
 )
 
-const importHelp = `Store the keys and values of FILE, of standard input, or of a running Redis. It replaces the values of keys that exist.
+var importHelp = fmt.Sprintf(`Store the keys and values of FILE, of standard input, or of a running Redis. It replaces the values of keys that exist.
 FILE has one of four formats, which import recognizes by their beginnings:
 
   NDJSON  one JSON object on each line, as kring export writes it:
@@ -44,14 +45,15 @@ exits with 1 if a client writes to the source meanwhile, or if the source is a r
 would be stored, with the separator, encoding and header that import has found. Other options correct them.
 --columns with --header renames the columns.
 
-Text is UTF-8 or, with a byte-order mark, UTF-16. For other files, name the --encoding. A value has at most 16 MiB, or
-the limit of the cluster. A row of a table has at most 32 MiB and 1,048,576 cells.
+Text is UTF-8 or, with a byte-order mark, UTF-16. For other files, name the --encoding. A value has at most %d MiB, or
+the limit of the cluster. A row of a table has at most %d MiB and %d cells.
 
 Records for one key take effect in their order, and the summary counts the replaced ones.
 The import waits while nodes fail. It stops at the first record that
 cannot be read or stored, and names its line. After an interruption, run the same command again: it continues where
 FILE.progress says, unless FILE, the options or the cluster have changed. For Redis, that file is redis-HOST-PORT.progress
-in the working directory.`
+in the working directory.`,
+	maxValueBytes>>20, cells.MaxRowBytes>>20, cells.MaxCells)
 
 const importExamples = `  kring import all.ndjson
   kring import users.csv --key email --whole-row --prefix users/

@@ -28,7 +28,7 @@ type sourceFlags struct {
 
 func (f *sourceFlags) registerSource(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.match, "match", nil, "Redis: only the keys that match this pattern of SCAN, such as 'shop:*'; can be repeated")
-	flags.UintVar(&f.rate, "rate", 0, "Redis: most keys and elements to read in a second; 0: no limit")
+	flags.UintVar(&f.rate, "rate", 0, "Redis: maximum keys and elements to read per second; 0: no limit")
 	flags.StringVar(&f.sourceCA, "source-ca", "", "Redis: file with the authority of its certificate; empty: those of the system")
 	flags.StringVar(&f.sourceCert, "source-cert", "", "Redis: file with a client certificate")
 	flags.StringVar(&f.sourceKey, "source-key", "", "Redis: file with the key of --source-cert")

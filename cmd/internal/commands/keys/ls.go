@@ -77,7 +77,7 @@ func newLs() *cobra.Command {
 	flags.StringVar(&f.end, "end", "", "end, which is not listed itself")
 	flags.StringVar(&f.separator, "separator", "", "list one level: group keys into folders that end with this text")
 	flags.BoolVarP(&f.reverse, "reverse", "r", false, "begin with the last key")
-	flags.Uint64VarP(&f.limit, "limit", "n", 0, "list at most so many keys")
+	flags.Uint64VarP(&f.limit, "limit", "n", 0, "list at most this many keys")
 	flags.BoolVarP(&f.long, "long", "l", false, "show versions, sizes and expiry times, too")
 	flags.BoolVar(&f.count, "count", false, "print only the number of keys")
 	cli.CheckedOutputFlag(cmd, &f.format)

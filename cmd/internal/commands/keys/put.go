@@ -11,10 +11,11 @@ import (
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/ring/client"
 )
 
 // maxValueBytes is the largest value that any cluster accepts. A cluster may have a lower limit.
-const maxValueBytes = 16 << 20
+const maxValueBytes = client.MaxValueBytes
 
 const putHelp = `Store VALUE under KEY, and print its version. Without VALUE, or with -, the command reads the value from standard
 input, unchanged. It returns once every in-sync copy has the value on disk.

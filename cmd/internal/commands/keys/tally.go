@@ -7,6 +7,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/output"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // tally shows on standard error how far work on many keys has come.
@@ -35,10 +36,11 @@ func (t *tally) add(keys uint64, bytes int64) {
 
 func (t *tally) text(now time.Time) string {
 	seconds := max(now.Sub(t.began).Seconds(), 0.001)
+	keys := wording.Plural(t.keys, "key")
 	if t.keysOnly {
-		return t.label + fmt.Sprintf("%d keys, %.0f keys/s", t.keys, float64(t.keys)/seconds)
+		return t.label + fmt.Sprintf("%s, %.0f keys/s", keys, float64(t.keys)/seconds)
 	}
-	text := fmt.Sprintf("%d keys, %s, %.0f keys/s", t.keys, output.Size(uint64(t.bytes)), float64(t.keys)/seconds)
+	text := fmt.Sprintf("%s, %s, %.0f keys/s", keys, output.Size(uint64(t.bytes)), float64(t.keys)/seconds)
 	if t.total > 0 && t.bytes > t.skipped {
 		share := float64(t.bytes) / float64(t.total)
 		left := time.Duration(float64(t.total-t.bytes) / float64(t.bytes-t.skipped) * seconds * float64(time.Second))

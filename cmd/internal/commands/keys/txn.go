@@ -23,20 +23,21 @@ import (
 	"github.com/kringdb/kring/ring/client"
 )
 
-const txnHelp = `Change several keys at once: either all of the operations happen, or none. No client sees a state in between.
+var txnHelp = fmt.Sprintf(`Change several keys at once: either all of the operations happen, or none. No client sees a state in between.
 
   put KEY VALUE        store VALUE
   delete KEY           delete KEY
   check KEY VERSION    only if KEY has this version; 0: only if it is absent
   get KEY              read KEY; not together with the others
 
-A transaction has up to 1,024 keys and 16 MiB. A check of a key that the command also writes applies to that write. If a
+A transaction has up to %d keys and %d MiB. A check of a key that the command also writes applies to that write. If a
 check fails, nothing changes, the exit code is 4, and the error names the key and its version.
 
 If all keys share a hash tag, as {order-7}state and {order-7}total do, a write is faster and prints the new version.
-Otherwise it needs cluster level 6, and get shows the new versions.
+Otherwise, use get to read the new versions.
 
-With --file, the operations are the lines of a file, as POST /v1/batch?atomic=true takes them.`
+With --file, the operations are the lines of a file, as POST /v1/batch?atomic=true takes them.`,
+	client.MaxAtomicOps, client.MaxAtomicBytes>>20)
 
 const txnExamples = `  kring txn get accounts/ann get accounts/bob
   kring txn check accounts/ann 17 put accounts/ann 70 \

@@ -84,7 +84,7 @@ func newWatch() *cobra.Command {
 	flags.BoolVar(&f.skipRenewals, "skip-renewals", false, "leave out touches, which change only a TTL")
 	flags.StringVar(&f.since, "since", "", "resume after this position")
 	flags.StringVar(&f.command, "exec", "", "shell command to run for each change")
-	flags.Uint64VarP(&f.limit, "limit", "n", 0, "end after so many changes")
+	flags.Uint64VarP(&f.limit, "limit", "n", 0, "end after this many changes")
 	cli.CheckedOutputFlag(cmd, &f.format)
 	return cmd
 }

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -125,9 +126,10 @@ func newReplicas() *cobra.Command {
 	var minInSync uint32
 	return operate{
 		use: "replicas N", short: "Change the number of copies", least: 1, most: 1, what: "N", asks: true,
-		long: `Keep N copies of each partition, 1 to 7. The cluster needs at least as many nodes. If N is lower than before, surplus
+		long: fmt.Sprintf(`Keep N copies of each partition, 1 to %d. The cluster needs at least as many nodes.
+If N is lower than before, surplus
 copies are deleted. A partition serves only with --min-insync copies in sync; without the flag that number stays, or
-falls with N.`,
+falls with N.`, ring.MaxReplicas),
 		example: "  kring replicas 2 --dry-run\n  kring replicas 3 --min-insync 2 --wait",
 		register: func(cmd *cobra.Command) {
 			cmd.Flags().Uint32Var(&minInSync, "min-insync", 0, "in-sync copies that a partition needs to serve, 1 to N; 0: unchanged")
@@ -135,7 +137,7 @@ falls with N.`,
 		request: func(args []string) (api.OperationRequest, error) {
 			n, err := parse.Uint(args[0], 32)
 			if err != nil || n == 0 {
-				return api.OperationRequest{}, exit.Usagef("%q copies: write a whole number, 1 to 7", args[0])
+				return api.OperationRequest{}, exit.Usagef("%q copies: write a whole number, 1 to %d", args[0], ring.MaxReplicas)
 			}
 			return api.OperationRequest{Kind: "set_replication", Replicas: uint32(n), MinInSync: minInSync}, nil
 		},

@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const checkHelp = `Start a check of all data now. Each node reads everything that it stores, verifies the checksums, and compares its
@@ -272,7 +273,7 @@ func damageNotes(n *api.NodeCheck) (notes []string) {
 		notes = append(notes, fmt.Sprintf("%s: no replica has an intact value of %s: overwrite or delete the key", n.Node, key))
 	}
 	if more := int(n.LostValues) - len(n.LostKeys); more > 0 {
-		notes = append(notes, fmt.Sprintf("%s: the same for %d more keys", n.Node, more))
+		notes = append(notes, fmt.Sprintf("%s: the same for %s", n.Node, wording.Plural(more, "more key")))
 	}
 	return notes
 }

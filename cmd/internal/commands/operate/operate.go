@@ -159,7 +159,7 @@ func operationText(r *api.OperationRequest) string {
 		}
 		return "zone " + r.Zone + " of " + r.Node
 	case "set_replication":
-		return fmt.Sprintf("%d copies", r.Replicas)
+		return wording.Plural(r.Replicas, "copy")
 	case "set_groups":
 		if r.GroupSize == 0 {
 			return "no groups"
@@ -179,7 +179,7 @@ func copiesToMove(copies int, bytes uint64) string {
 	case copies == 0:
 		return "no copies to move"
 	case bytes == 0:
-		return fmt.Sprintf("%d copies to move", copies)
+		return fmt.Sprintf("%s to move", wording.Plural(copies, "copy"))
 	}
-	return fmt.Sprintf("%d copies to move, about %s", copies, output.Size(bytes))
+	return fmt.Sprintf("%s to move, about %s", wording.Plural(copies, "copy"), output.Size(bytes))
 }

@@ -218,7 +218,7 @@ func TestReportOfAFinishedOperation(t *testing.T) {
 	f, addr := fakeGateway(t)
 	f.left, f.moved, f.minimum = 0, &api.Work{Copies: 12, Bytes: 12 << 20}, &api.Work{Copies: 10, Bytes: 10 << 20, DurationMillis: 4000}
 	_, out, _ := kring("operation", "wait", "812", "--addr", addr)
-	require.Equal(t, "drain n3: done after 1m30s, moved 12 copies (12.0 MiB); minimum: 10 copies (10.0 MiB) in 4s\n", out)
+	require.Equal(t, "drain n3: done after 1m30s, moved 12 copies (12.0 MiB); an ideal plan moves 10 copies (10.0 MiB) in 4s\n", out)
 	_, out, _ = kring("operations", "--addr", addr)
 	require.Regexp(t, `done after 1m30s +12 copies \(12.0 MiB\) .* 10 copies \(10.0 MiB\) in 4s`, out)
 }

@@ -17,13 +17,17 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/parse"
 )
 
-const operationsHelp = `List the running operations and the newest 200 that have ended. Joins of nodes are operations too, and nodes that join
-together share one line. With ID, show only that one. DONE follows the bytes. For an operation that is done, MOVED has
-all its moves, and MINIMUM those that it needed, with their time if all nodes had sent at the rate limit.`
+var operationsHelp = fmt.Sprintf(`List the running operations and the newest %d that have ended. Joins of nodes are operations too, and nodes that join
+together share one line. With ID, show only that one.
+
+DONE is the share of the bytes that has moved. For a finished operation, MOVED shows what it moved. MINIMUM shows what
+an ideal plan moves, and how long that takes if all nodes send at the rate limit.`,
+	state.MaxEndedOperations)
 
 func newOperations() *cobra.Command {
 	return cli.Look[api.Operations]{

@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // try returns the plan of an operation, decoded and as JSON.
@@ -46,7 +47,7 @@ func dryRun(ctx context.Context, cmd *cobra.Command, c *rest.Client, r api.Opera
 func printPlan(w io.Writer, r api.OperationRequest, p *api.Plan) error {
 	text := operationText(&r) + ": " + copiesToMove(p.Copies, p.Bytes)
 	if surplus := surplusCopies(p.Nodes); p.Copies == 0 && surplus > 0 {
-		text = fmt.Sprintf("%s: %d surplus copies are deleted", operationText(&r), surplus)
+		text = fmt.Sprintf("%s: %s to delete", operationText(&r), wording.Plural(surplus, "surplus copy"))
 	}
 	if v := p.Verdict; v != nil && !v.Finishes && p.Copies == 0 {
 		text = operationText(&r) + ": no copies can move"

@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/output"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 // durationText returns d, rounded for display.
@@ -40,7 +41,7 @@ func stateText(op *api.Operation) string {
 	if op.Ended != nil && op.Moved != nil && op.Moved.Copies > 0 {
 		text += ", moved " + amountText(op.Moved)
 		if op.Minimum != nil {
-			text += "; minimum: " + minimumText(op.Minimum)
+			text += "; an ideal plan moves " + minimumText(op.Minimum)
 		}
 	}
 	if op.Message != "" {
@@ -51,10 +52,7 @@ func stateText(op *api.Operation) string {
 
 // amountText returns a number of copies with their size.
 func amountText(a *api.Work) string {
-	if a.Copies == 1 {
-		return "1 copy (" + output.Size(a.Bytes) + ")"
-	}
-	return fmt.Sprintf("%d copies (%s)", a.Copies, output.Size(a.Bytes))
+	return fmt.Sprintf("%s (%s)", wording.Plural(a.Copies, "copy"), output.Size(a.Bytes))
 }
 
 func minimumText(a *api.Work) string {
@@ -135,7 +133,7 @@ func (b *bar) text(op *api.Operation, trouble string) string {
 		left = op.Progress.CopiesLeft
 	}
 	total, done := max(op.CopiesTotal, left), op.Fraction()
-	parts := []string{fmt.Sprintf("%3d%%", op.Percent()), fmt.Sprintf("%d of %d copies", total-left, total)}
+	parts := []string{fmt.Sprintf("%3d%%", op.Percent()), fmt.Sprintf("%d of %s", total-left, wording.Plural(total, "copy"))}
 	if op.Ended == nil && left == 0 && op.Message != "" {
 		parts, done = nil, 0 // the operation waits, so there is no plan and no progress yet
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/internal/wording"
 )
 
 const rebalanceHelp = `Show the running moves, the remaining work, the limits, and the throttle, which slows moves down while client
@@ -67,7 +68,7 @@ type rebalancePreview struct {
 func (p *rebalancePreview) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVar(&p.wanted, "dry-run", false, "show each node at the end of the plan, and whether it gets there")
-	f.Uint32Var(&p.request.Add, "add", 0, "with --dry-run: assume so many more nodes")
+	f.Uint32Var(&p.request.Add, "add", 0, "with --dry-run: assume this many more nodes")
 	f.StringVar(&p.request.Zone, "add-zone", "", "zone of the added nodes")
 	f.Uint32Var(&p.request.Weight, "add-weight", 0, "weight of the added nodes; 0: 100")
 }
@@ -210,7 +211,7 @@ func printRebalance(w io.Writer, r *api.Rebalance) error {
 	}
 	left := "nothing"
 	if r.MovesLeft > 0 {
-		left = fmt.Sprintf("%d copies, about %s", r.MovesLeft, output.Size(r.BytesLeft))
+		left = fmt.Sprintf("%s, about %s", wording.Plural(r.MovesLeft, "copy"), output.Size(r.BytesLeft))
 		if r.BytesPerSecond > 0 {
 			left += fmt.Sprintf(", at %s/s", output.Size(r.BytesPerSecond))
 		}

@@ -21,8 +21,8 @@ import (
 )
 
 const recoverHelp = `Recover partitions that have lost every in-sync copy. Such a partition is offline until a node with an in-sync copy
-returns, and then nothing is lost. So start those nodes with their data directories if you can. This command is for
-the case that you cannot: it permanently drops the in-sync copies and continues with the best copy on any reachable
+returns, and then nothing is lost. So start those nodes with their data directories if you can. Use this command only if you
+cannot: it permanently drops the in-sync copies and continues with the best copy on any reachable
 node.
 
 Acknowledged writes that are not in that copy are LOST. Their number is unknown. Make sure that the dropped nodes are
@@ -200,7 +200,7 @@ func show(w io.Writer, offline *api.Offline) error {
 			}
 			keys := fmt.Sprint(c.Keys)
 			if more := c.Last - c.Applied; c.Last > c.Applied {
-				keys += fmt.Sprintf(" (+%d entries)", more)
+				keys += fmt.Sprintf(" (+%s)", wording.Plural(more, "entry"))
 			}
 			written, lacks := "not known", "not known"
 			if c.Newest != nil {

@@ -119,10 +119,10 @@ func TestRecoverShowsAndChangesNothing(t *testing.T) {
 			require.Empty(t, out)
 		}
 		for _, line := range []string{
-			"4          2026-11-22T10:05:00Z  n1 n2           n3       12 (+1 entries)  21 (epoch 6)   2026-11-22T10:02:30Z  the last 2m30s",
-			"                                                 n4       3                3 (epoch 2)    not known             not known",
-			"6          2026-11-22T10:05:00Z  n1              none                                                           everything",
-			"7          2026-11-22T10:05:00Z  n2              n3       1                1 (epoch 1.5)  2026-11-22T10:05:01Z  the last 0s",
+			"4          2026-11-22T10:05:00Z  n1 n2           n3       12 (+1 entry)  21 (epoch 6)   2026-11-22T10:02:30Z  the last 2m30s",
+			"                                                 n4       3              3 (epoch 2)    not known             not known",
+			"6          2026-11-22T10:05:00Z  n1              none                                                         everything",
+			"7          2026-11-22T10:05:00Z  n2              n3       1              1 (epoch 1.5)  2026-11-22T10:05:01Z  the last 0s",
 			"n1 does not report its copies: connection refused", "No reachable node has a copy of 1 of them",
 			"Writes acknowledged after that copy's last entry are LOST", "make sure that it is stopped",
 		} {

@@ -23,13 +23,14 @@ import (
 const tokenHelp = `Decide what applications and people may do. A token has rights by prefixes of keys. Applications send it as
 'Authorization: Bearer TOKEN'; this program reads it from KRING_TOKEN.
 
-A cluster that began with identities allows nothing without a token. Create the first one with admin.pem, which also
-helps if you have no valid token left:
+By default, a cluster is NOT protected: anyone who can reach it has full access. To protect it, give its members
+identities ('kring certs'), create tokens, and then revoke the token 'anonymous'.
+
+Only a cluster that was created with identities requires tokens from the start. Create the first one with admin.pem,
+which also helps if you have no valid token left:
 
   kring token create root --admin --identity prod/admin.pem \
-      --coordinator 10.0.0.1:7100
-
-An older cluster allows everything to everybody, until you revoke the token 'anonymous'.`
+      --coordinator 10.0.0.1:7100`
 
 func newToken() *cobra.Command {
 	cmd := &cobra.Command{

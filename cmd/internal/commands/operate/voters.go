@@ -39,7 +39,7 @@ const removeCoordinatorHelp = `Remove a coordinator permanently, whether it runs
 then on, and its ID cannot be used again. If it is the leader, it first hands over the leadership.
 
 The command fails if too few of the remaining coordinators are up to decide anything: start them, or remove the failed
-ones first. --force is for the case that gossip is wrong about failed coordinators. If gossip is right, the
+ones first. Use --force only if gossip is wrong about failed coordinators. If gossip is right, the
 coordinators decide nothing until enough of them are back; reads and writes continue.`
 
 func newRemoveCoordinator() *cobra.Command {
