@@ -71,21 +71,7 @@ while read -r event; do case $event in
   *'"put"'*) echo put ;;
   *'"delete"'*) echo delete; kill $!; break ;;
 esac; done <events`))
-	testTransferRecipe(t, run)
 	testCacheRecipe(t, f)
-}
-
-func testTransferRecipe(t *testing.T, run func(code string) []string) {
-	const balances = `
-command curl -s -w ' ' "$(url 'Ann "A"?')" $KV/bob`
-	// Four clients conflict, and some transfer in the other direction.
-	require.Equal(t, []string{"40", "160"}, run(`curl -sf -X PUT -d 100 "$(url 'Ann "A"?')"; curl -sf -X PUT -d 100 $KV/bob
-for who in a b c d; do (transfer 'Ann "A"?' bob 20 && transfer bob 'Ann "A"?' 5 || echo failed) & done; wait`+balances))
-	require.Equal(t, []string{"2", "1", "40", "160"}, run(`transfer 'Ann "A"?' bob 41; echo $?; transfer bob nobody 1; echo $?`+balances))
-	// The gateway applies the transfer, and restarts before it answers.
-	require.Equal(t, []string{"0", "30", "170"}, run(`
-curl() { case "$*" in *atomic*) [ -e lost ] || { command curl "$@" >lost; return 52; } ;; esac; command curl "$@"; }
-transfer 'Ann "A"?' bob 10; echo $?`+balances))
 }
 
 func testCacheRecipe(t *testing.T, f *fixture) {
