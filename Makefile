@@ -40,6 +40,7 @@ Measure
 
 Generate
   proto             the protocol's Go code
+  costs             the table of what requests and jobs cost, in cmd/e2e/sim/testdata
   manifests         deploy/kubernetes, and the chart's version and alerts
   pictures          the dashboard's screenshots and the README's animation, in reports/
   tidy              go.mod and go.sum of all modules
@@ -76,7 +77,7 @@ BENCH_FLAGS ?= -benchtime=1s -benchmem
 # Tools compile for a minute each: one by one, even under -j.
 .NOTPARALLEL:
 
-.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-links sim-large search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
+.PHONY: help run build test test-all sim sim-cluster sim-pairs sim-memory sim-links sim-large costs search race soak measure figures pictures scale lint golangci proto proto-lint proto-breaking proto-check api-check dashboard-check bench bench-micro bench-peers bench-peers-test bench-compare package package-test image test-clients test-containers test-kubernetes manifests test-deploy tidy tidy-check clean clean-tools tools
 
 help:
 	@:$(info $(HELP))
@@ -130,6 +131,9 @@ sim-memory:
 sim-links: SEEDS = 20
 sim-links:
 	$(SIM_CLUSTER) -run '^TestThinLinks$$' -seeds $(SEEDS) -seed $(FIRST) -reports $(REPORTS) $(TEST_FLAGS)
+
+costs:
+	$(SIM_CLUSTER) -run '^TestCosts$$/$(RUN)' -rewrite -reports $(REPORTS) $(TEST_FLAGS)
 
 sim-large:
 	$(SIM_CLUSTER) -run '^TestLargeCluster$$' -nodes $(or $(NODES),100) -reports $(REPORTS) $(TEST_FLAGS)

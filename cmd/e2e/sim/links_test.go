@@ -92,12 +92,14 @@ func (c *cluster) checkNoAlarm() {
 func TestLinksThatSlowDownWhileIdleCostNoCopy(t *testing.T) {
 	for name, link := range map[string]struct {
 		roundTrip time.Duration
-		rate      int64
-	}{"near": {0, 2e6 / 8}, "distant": {70 * time.Millisecond, 5e6 / 8}} {
+		copies    int
+	}{"near": {0, 5}, "distant": {70 * time.Millisecond, 3}} {
 		t.Run(name, func(t *testing.T) {
 			o, err := simulate(t, 1, func(w *world) {
 				w.network.SetLatency(100*time.Microsecond + link.roundTrip/2)
-				c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 8, Replicas: 3, MinInSync: 2})
+				c := w.newCluster("", shape{
+					Coordinators: 1, Nodes: link.copies, Gateways: 1, Partitions: 8, Replicas: uint32(link.copies), MinInSync: 2,
+				})
 				config := c.clientConfig()
 				config.Timeout = time.Minute
 				var writer *client.Client
@@ -109,7 +111,7 @@ func TestLinksThatSlowDownWhileIdleCostNoCopy(t *testing.T) {
 				write()
 				before := write()
 				for _, s := range c.of(identity.Node) {
-					c.network.Limit(s.ip, link.rate)
+					c.network.Limit(s.ip, 5e6/8)
 				}
 				c.sleep(10 * time.Second)
 				write()
