@@ -16,7 +16,8 @@ import (
 
 const hasSystemCalls = true
 
-// refused reports whether the file system, the kernel or a seccomp filter lacks a call.
+// refused reports whether the file system, the kernel or a seccomp filter lacks a kind of read. A device can return
+// the same codes, so an ordinary read must follow and report them.
 func refused(err error) bool {
 	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.EINVAL)
 }
@@ -49,11 +50,12 @@ func readBlocking(fd uintptr, b []byte, offset int64) (n int, took time.Duration
 	return int(read), took
 }
 
-// writeBack writes a range from the page cache to the device. That does not make it durable.
+// writeBack writes a range from the page cache to the device. That does not make it durable. The call
+// consumes the write-back error of the file, so no later sync reports it.
 func writeBack(fd uintptr, offset, length int64) (time.Duration, error) {
 	const flags = unix.SYNC_FILE_RANGE_WRITE | unix.SYNC_FILE_RANGE_WAIT_AFTER
 	_, took, errno := callBlocking(unix.SYS_SYNC_FILE_RANGE, fd, uintptr(offset), uintptr(length), flags)
-	if errno == 0 || refused(errno) {
+	if errno == 0 {
 		return took, nil
 	}
 	return took, os.NewSyscallError("sync_file_range", errno)

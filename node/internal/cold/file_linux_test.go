@@ -3,6 +3,7 @@
 package cold
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -70,4 +71,41 @@ func TestSequentialReadsLeaveThePageCacheAsItIs(t *testing.T) {
 		cached := slices.DeleteFunc(f.pages.states(nil, f.Fd(), 0, len(content)), absent)
 		require.Less(t, len(cached)*int(pageBytes), len(content)/4)
 	}
+}
+
+func TestWriteBackErrorIsNotTakenForAMissingCall(t *testing.T) {
+	fs := New(pacer.New()).Observe(vfs.Default)
+	for offset, want := range map[int64]error{0: nil, -PieceBytes: unix.EINVAL} {
+		created, err := fs.Create(filepath.Join(t.TempDir(), "1.sst"), vfs.WriteCategoryUnspecified)
+		require.NoError(t, err)
+		f, ok := created.(*newFile)
+		if !ok {
+			t.Skip("this system has no sync_file_range")
+		}
+		f.written, f.sent = offset, offset // at a negative offset, the call fails as it does after some device errors
+		_, err = f.Write(make([]byte, PieceBytes))
+		require.NoError(t, err)
+		require.ErrorIs(t, f.SyncData(), want)
+		require.ErrorIs(t, f.Close(), want)
+	}
+}
+
+// pipeFile has a descriptor for which Linux refuses sync_file_range.
+type pipeFile struct {
+	vfs.File
+	pipe *os.File
+}
+
+func (f pipeFile) Fd() uintptr { return f.pipe.Fd() }
+
+func TestFilesAreWrittenWithoutTheWriteBackCall(t *testing.T) {
+	r, w, err := os.Pipe()
+	require.NoError(t, err)
+	fs := New(pacer.New()).Observe(vfs.Default).(*observedFS)
+	require.False(t, fs.supportsWriteBack(pipeFile{pipe: w}))
+	f, err := fs.Create(filepath.Join(t.TempDir(), "1.sst"), vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	_, err = f.Write(make([]byte, PieceBytes))
+	require.NoError(t, errors.Join(err, f.Sync(), f.Close(), r.Close(), w.Close()))
+	require.Zero(t, fs.disk.Use().Operations)
 }

@@ -2,6 +2,7 @@ package cold
 
 import (
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/cespare/xxhash/v2"
@@ -22,6 +23,21 @@ type observedFS struct {
 	disk                            *Disk
 	native                          bool
 	readsWithoutWait, readsDirectly atomic.Bool // until the file system refuses
+
+	probe        sync.Once
+	hasWriteBack bool // set by probe
+}
+
+// supportsWriteBack probes the call once, with an empty file. That needs no I/O, so an error can only come from a kernel
+// or a seccomp filter without the call. The code of the error cannot tell: failed writes have the same codes.
+func (o *observedFS) supportsWriteBack(empty vfs.File) bool {
+	o.probe.Do(func() {
+		if o.native {
+			_, err := writeBack(empty.Fd(), 0, PieceBytes)
+			o.hasWriteBack = err == nil
+		}
+	})
+	return o.hasWriteBack
 }
 
 // Unwrap returns the underlying file system. Pebble looks for it.
@@ -47,8 +63,11 @@ func (o *observedFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, options
 // Create creates a file that is written in the background.
 func (o *observedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := o.FS.Create(name, c)
-	if err != nil || !o.native && f.Fd() != vfs.InvalidFd { // there, writing a piece back could take a full sync
-		return f, err
+	if err != nil {
+		return nil, err
+	}
+	if f.Fd() != vfs.InvalidFd && !o.supportsWriteBack(f) { // writing a piece back could take a full sync
+		return f, nil
 	}
 	return &newFile{File: f, fs: o}, nil
 }

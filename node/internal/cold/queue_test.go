@@ -193,3 +193,20 @@ func TestANewFileReachesTheDeviceInPieces(t *testing.T) {
 	require.ErrorIs(t, f.SyncData(), syscall.EIO, "the device reports a lost piece only once")
 	require.ErrorIs(t, f.Close(), syscall.EIO)
 }
+
+func TestANewFileKeepsTheErrorOfAnySync(t *testing.T) {
+	syncTo := func(f vfs.File) error { _, err := f.SyncTo(1); return err }
+	syncs := []func(vfs.File) error{vfs.File.Sync, vfs.File.SyncData, syncTo}
+	for _, first := range syncs {
+		var failure error
+		faulty := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(errorfs.Op) error { return failure }))
+		f, err := New(pacer.New()).Observe(faulty).Create("table", vfs.WriteCategoryUnspecified)
+		require.NoError(t, err)
+		failure = syscall.EIO
+		require.ErrorIs(t, first(f), syscall.EIO)
+		failure = nil
+		for _, later := range syncs {
+			require.ErrorIs(t, later(f), syscall.EIO)
+		}
+	}
+}

@@ -1,7 +1,6 @@
 package cold
 
 import (
-	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,15 +46,27 @@ func (f *newFile) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// recordFailure keeps the first error of a call that passes data to the device.
+func (f *newFile) recordFailure(err error) {
+	if err != nil {
+		f.failure.CompareAndSwap(nil, new(err))
+	}
+}
+
+func (f *newFile) firstFailure() error {
+	if failure := f.failure.Load(); failure != nil {
+		return *failure
+	}
+	return nil
+}
+
 // send returns when the device has room for the next bytes. The writer prepares further ones while these are written.
 func (f *newFile) send(bytes int64) {
 	q, o, from := &f.fs.disk.queue, &operation{class: ofBackground, write: true, bytes: int(bytes)}, f.sent
 	f.sent += bytes
 	q.enter(o)
 	finish := func(took time.Duration, err error) {
-		if err != nil {
-			f.failure.CompareAndSwap(nil, &err)
-		}
+		f.recordFailure(err)
 		q.leave(o, took)
 	}
 	if f.fs.native {
@@ -63,7 +74,7 @@ func (f *newFile) send(bytes int64) {
 		return
 	}
 	began := time.Now()
-	_, err := f.SyncTo(f.sent)
+	_, err := f.File.SyncTo(f.sent)
 	finish(time.Since(began), err)
 }
 
@@ -78,8 +89,17 @@ func (f *newFile) sync(sync func() error) error {
 
 func (f *newFile) afterSending(call func() error) error {
 	f.sending.Wait()
-	err := call()
-	return *cmp.Or(f.failure.Load(), &err)
+	f.recordFailure(call())
+	return f.firstFailure()
+}
+
+func (f *newFile) SyncTo(length int64) (fullSync bool, err error) {
+	fullSync, err = f.File.SyncTo(length)
+	f.recordFailure(err)
+	if fullSync {
+		f.sending.Wait() // a piece in progress may have consumed the error of that sync
+	}
+	return fullSync, f.firstFailure()
 }
 
 func (f *newFile) Sync() error     { return f.sync(f.File.Sync) }
