@@ -68,7 +68,7 @@ func (b *ballast) release() bool {
 }
 
 // keep creates the file if there is none and free is several times its size. It reserves more bytes after ballastBytes. If
-// that fails, the store works without the reserve.
+// the disk has no room for it, the store works without the reserve.
 func (b *ballast) keep(free uint64, more int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -58,6 +58,7 @@ type disk struct {
 	held     atomic.Bool
 	fatal    chan struct{} // closed when held is set
 	fatalErr error         // set before fatal is closed
+	running  atomic.Bool   // load has succeeded
 	closing  atomic.Bool
 	// releasing is set once the log closes. Errors of Pebble then no longer stop the store.
 	releasing  atomic.Bool
@@ -153,7 +154,11 @@ func New(dir string, options Options) (_ Store, err error) {
 	if err := d.loadUnlessHeld(); err != nil {
 		return nil, err
 	}
+	d.running.Store(true)
 	d.askSpace()
+	if stopped := new(diskio.StoppedError); errors.As(d.log.Err(), &stopped) {
+		return nil, stopped.Cause
+	}
 	d.noteReplay()
 	d.start()
 	return d, nil
@@ -167,7 +172,7 @@ func newDisk(dir string, options Options) *disk {
 	}
 	d.background.pacer = pacer.New()
 	d.reads = cold.New(d.Pacer())
-	d.options.FS, d.files.reads = d.reads.Observe(d.options.FS), d.reads
+	d.options.FS, d.files.reads = diskio.ReportWriteErrors(d.reads.Observe(d.options.FS), d.failWrite), d.reads
 	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
 	d.scratch.New = func() any { return new([]byte) }
 	d.flusher = flusher{worker: newWorker(), full: make(chan struct{}, 1)}
@@ -241,7 +246,8 @@ func (d *disk) load() error {
 		}
 	}
 	d.log = wal.New(wal.Config{
-		FS: d.options.FS, Dir: d.logDir(), SegmentBytes: d.options.SegmentBytes, Store: id.Store, KeepPast: d.options.HistoryBytes > 0,
+		FS: d.engineOptions().FS, Dir: d.logDir(), SegmentBytes: d.options.SegmentBytes, Store: id.Store,
+		KeepPast: d.options.HistoryBytes > 0,
 		OnSynced: d.reportSynced, OnFail: d.onFail, OnFile: d.space.ask, OnDamage: d.damage.signal,
 		HasValues: d.files.has, OnValues: d.keepValues, Pacer: d.Pacer(), Disk: d.reads,
 	})
@@ -272,7 +278,7 @@ func (d *disk) openPebble(isNew bool) (err error) {
 	if err := d.damage.load(d.options.FS, d.dataDir()); err != nil {
 		d.options.Logger.Warn("the list of damaged files is lost; the next check finds them again", "error", err)
 	}
-	d.db, d.dataOptions, err = openData(&d.manifest, d.options, &d.background, &d.space, d.failData)
+	d.db, d.dataOptions, err = openData(&d.manifest, d.engineOptions(), &d.background, &d.space, d.failData)
 	return err
 }
 
@@ -373,6 +379,21 @@ func (d *disk) reportSynced(position uint64, err error) {
 func (d *disk) onFail(err error) {
 	d.options.Logger.Error("the store has stopped", "directory", d.dir, "error", err, "remedy", Remedy(err))
 	d.options.OnStop(err)
+}
+
+// failWrite stops the store because a write or a sync has failed. While the store loads, New returns such an error.
+func (d *disk) failWrite(err error) {
+	if d.running.Load() && !d.releasing.Load() {
+		d.log.Fail(err)
+	}
+}
+
+// engineOptions returns the options for the log and for Pebble. Their files bypass failWrite, because both stop the
+// store themselves, and failData must first know whether Pebble can still be closed.
+func (d *disk) engineOptions() Options {
+	o := d.options
+	o.FS = o.FS.Unwrap()
+	return o
 }
 
 // failData stops the store because of an error in Pebble, unless it is damage to one table, or a compaction that can wait for room.

@@ -347,10 +347,7 @@ func (d *disk) commitStaged(b *pebble.Batch) error {
 	select {
 	case err := <-done:
 		return err
-	case <-d.log.Failed():
-	}
-	if d.held.Load() {
+	case <-d.fatal:
 		return d.log.Err()
 	}
-	return <-done
 }
