@@ -21,7 +21,10 @@ func MkdirAll(dir string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	return syncDirectory(parent)
+	if err := syncDirectory(parent); err != nil {
+		return errors.Join(err, os.Remove(dir)) // otherwise, the next call would take it for durable
+	}
+	return nil
 }
 
 // RemoveAll removes a directory with its contents, so that it does not return after a crash.
@@ -38,12 +41,15 @@ func syncDirectory(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err = f.Sync(); cannotSync(err) {
+	if err = f.Sync(); cannotSync(dir, err) {
 		err = nil
 	}
 	return errors.Join(err, f.Close())
 }
 
-func cannotSync(err error) bool {
-	return errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.ENOTTY)
+// cannotSync reports whether err means that the file system of dir lacks the call. A failed write of a device can have
+// the same codes, so the type of the file system decides.
+func cannotSync(dir string, err error) bool {
+	refused := errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.ENOTTY)
+	return refused && !syncsDirectories(dir)
 }

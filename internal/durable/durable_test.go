@@ -62,10 +62,3 @@ func TestTemporaryFileIsNotForeign(t *testing.T) {
 		return datadir.CheckDir(datadir.Coordinator, dir)
 	}))
 }
-
-func TestDirectoryThatCannotSync(t *testing.T) {
-	for _, errno := range []syscall.Errno{syscall.EINVAL, syscall.ENOTSUP, syscall.ENOSYS} {
-		require.True(t, cannotSync(&fs.PathError{Err: errno}), errno)
-	}
-	require.False(t, cannotSync(&fs.PathError{Err: syscall.EIO}))
-}

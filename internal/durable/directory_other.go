@@ -1,0 +1,6 @@
+//go:build !linux
+
+package durable
+
+// syncsDirectories knows only the file systems of Linux.
+func syncsDirectories(string) bool { return false }
