@@ -73,6 +73,9 @@ func (l *diskLog) open() error {
 		}
 	}
 	meta := &metadb.BoltMetaDB{}
+	if err := resyncLog(l.dir, meta); err != nil {
+		return errors.Join(err, meta.Close())
+	}
 	if err := completeRotation(l.dir, meta); err != nil {
 		return errors.Join(err, meta.Close())
 	}
@@ -183,13 +186,13 @@ func (l *diskLog) stopped() bool {
 	}
 }
 
-// overwrite changes one byte in place. On most file systems this needs no free space.
-func overwrite(path string) error {
+// overwrite changes the first bytes of a file in place. On most file systems this needs no free space.
+func overwrite(path string, b []byte) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, fileMode)
 	if err != nil {
 		return err
 	}
-	_, err = f.WriteAt([]byte{1}, 0)
+	_, err = f.WriteAt(b, 0)
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
@@ -248,7 +251,7 @@ func (l *diskLog) probe(now time.Time) {
 	go func() {
 		defer l.probing.Store(false)
 		err := l.run("probe", func(*wal.WAL, bool) error {
-			err := overwrite(filepath.Join(l.dir, probeFile))
+			err := overwrite(filepath.Join(l.dir, probeFile), []byte{1})
 			if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 				err = nil // the log has space in its current file, and notices when it has none
 			}

@@ -183,3 +183,28 @@ func TestDiskLogContinuesInItsNextFile(t *testing.T) {
 	require.EqualValues(t, perFile+1, last)
 	require.NoError(t, d.Close())
 }
+
+// A sync alone would not save the pages whose write has failed before, so the files must be written.
+func TestOpeningTheLogRewritesWhatItRecovers(t *testing.T) {
+	dir := t.TempDir()
+	d, err := OpenDisk(dir, "c1", testLogger("c1"), nil)
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(d.log.StoreLog(&raft.Log{Index: 1, Term: 1, Data: []byte("first")}), d.Close()))
+	files, err := filepath.Glob(filepath.Join(dir, "log", "*"))
+	require.NoError(t, err)
+	require.Len(t, files, 2, "the meta store and a segment")
+	past := time.Unix(1e9, 0)
+	for _, file := range files {
+		require.NoError(t, os.Chtimes(file, past, past))
+	}
+	d, err = OpenDisk(dir, "c1", testLogger("c1"), nil)
+	require.NoError(t, err)
+	var entry raft.Log
+	require.NoError(t, errors.Join(d.log.GetLog(1, &entry), d.Close()))
+	require.Equal(t, "first", string(entry.Data))
+	for _, file := range files {
+		info, err := os.Stat(file)
+		require.NoError(t, err)
+		require.True(t, info.ModTime().After(past), file)
+	}
+}
