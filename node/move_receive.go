@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/node/internal/budget"
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -164,6 +165,25 @@ func missingCopies(t *ring.Table, id ring.PartitionID) int {
 	return max(int(t.Settings.Replicas)-len(t.Partition(id).InSync), 0)
 }
 
+// prioritizeMove gives the disk operations of snapshots priority if a partition takes no writes until it has another
+// copy. t may be nil.
+func prioritizeMove(disk *cold.Disk, t *ring.Table, id ring.PartitionID) (release func()) {
+	if t == nil || t.Partition(id) == nil || liveCopies(t, id) >= int(t.Settings.MinInSync) {
+		return func() {}
+	}
+	return disk.Prioritize(cold.Tables, cold.Copies)
+}
+
+// liveCopies counts the in-sync copies whose nodes have not failed. A dead copy stays in a set that cannot shrink.
+func liveCopies(t *ring.Table, id ring.PartitionID) (count int) {
+	for _, r := range t.Partition(id).InSync {
+		if t.Holds(r) && t.Member(r.Node).State != ring.MemberDown {
+			count++
+		}
+	}
+	return count
+}
+
 // moved cancels the snapshots of partitions that this node no longer joins.
 func (r *receiver) moved(partitions []ring.Partition) {
 	r.mu.Lock()
@@ -185,6 +205,7 @@ func (r *receiver) receive(ctx context.Context, in *incoming) {
 	n, request := r.node, in.Fetch
 	n.metrics.receiving.Inc()
 	defer n.metrics.receiving.Dec()
+	defer prioritizeMove(n.diskReads.disk, n.table.Load(), in.Partition)()
 	start := time.Now()
 	err := in.run(ctx)
 	r.received(in)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/node/internal/budget"
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -65,4 +66,23 @@ func TestMovesBeginWithTheFewestCopies(t *testing.T) {
 	require.Nil(t, next(), "one move at a time")
 	f.received(move)
 	require.EqualValues(t, 1, next().Partition)
+}
+
+func TestOnlyMovesThatWritesWaitForHaveDiskPriority(t *testing.T) {
+	for second, want := range map[ring.Member]bool{
+		{Node: "n2", Store: 2, State: ring.MemberUp}:       false,
+		{Node: "n2", Store: 2, State: ring.MemberDraining}: false,
+		{Node: "n2", Store: 2, State: ring.MemberDown}:     true,
+		{Node: "n2", Store: 3, State: ring.MemberUp}:       true,
+	} {
+		disk := cold.New(pacer.New())
+		release := prioritizeMove(disk, &ring.Table{
+			Settings:   ring.Settings{Replicas: 3, MinInSync: 2},
+			Members:    []ring.Member{{Node: "n1", Store: 1, State: ring.MemberUp}, second},
+			Partitions: []ring.Partition{{InSync: []ring.Replica{{Node: "n1", Store: 1}, {Node: "n2", Store: 2}}}},
+		}, 0)
+		require.Equal(t, want, disk.Prioritized(cold.Copies), second)
+		release()
+		require.False(t, disk.Prioritized(cold.Copies))
+	}
 }

@@ -120,6 +120,7 @@ func (o *outgoing) run() (err error) {
 	n := o.node
 	n.metrics.sending.Inc()
 	defer n.metrics.sending.Dec()
+	defer prioritizeMove(n.diskReads.disk, n.table.Load(), o.id)()
 	began := time.Now()
 	snapshot, err := n.cfg.Store.Snapshot(o.id)
 	if err != nil {

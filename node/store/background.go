@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
@@ -36,6 +37,7 @@ const (
 // background knows how urgent flushes and compactions are.
 type background struct {
 	pacer     *pacer.Pacer
+	disk      *cold.Disk
 	scheduler *scheduler
 	db        atomic.Pointer[pebble.DB] // nil until it is open
 	closing   atomic.Bool               // they must not pause
@@ -43,6 +45,11 @@ type background struct {
 	outdated  atomic.Bool               // a flush, a compaction or an ingestion has ended since that count
 	unhurried atomic.Bool               // a flush is in progress, no install waits for it, and the next one is not due
 	flushed   atomic.Int64              // when the last flush ended, in Unix nanoseconds
+}
+
+func newBackground() background {
+	p := pacer.New()
+	return background{pacer: p, disk: cold.New(p)}
 }
 
 // Pacer implements pacer.Owner.
@@ -65,7 +72,9 @@ func (b *background) countRuns() {
 // write stall, it waits only while compactions run. Pebble cannot compact a damaged table, and the repair of that table needs flushes.
 func (b *background) awaitCompactions() {
 	for b.countRuns(); b.sublevels.Load() >= stallSublevels; b.countRuns() {
+		release := b.disk.Prioritize(cold.Tables)
 		running := b.scheduler.awaitProgress()
+		release()
 		if !running {
 			return
 		}
@@ -80,7 +89,7 @@ func (b *background) begin(job pacer.Job, canWait func() bool) *pacer.Work {
 func (b *background) urgency(canWait bool) pacer.Urgency {
 	b.countRuns()
 	switch runs := b.sublevels.Load(); {
-	case b.closing.Load() || runs >= urgentSublevels:
+	case b.closing.Load() || runs >= urgentSublevels || b.disk.Prioritized(cold.Tables):
 		return pacer.Urgent
 	case canWait && runs < yieldSublevels && time.Since(time.Unix(0, b.flushed.Load())) > yieldAfter:
 		return pacer.CanWait

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"log/slog"
+	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -11,8 +12,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 )
 
@@ -60,13 +63,12 @@ func TestTablesAreWrittenWithPauses(t *testing.T) {
 		"another file":            {file: "MANIFEST-000001", moving: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			d, category := new(disk), categoryCompaction
+			d, category := &disk{background: newBackground()}, categoryCompaction
 			d.space.fs = slowFS{vfs.NewMem(), turn}
 			d.space.full.Store(c.full)
 			d.background.unhurried.Store(c.unhurried)
 			d.background.closing.Store(c.closing)
 			d.background.sublevels.Store(c.sublevels)
-			d.background.pacer = pacer.New()
 			if c.moving {
 				d.Pacer().SetShare(pacer.Snapshot, 1)
 				d.Pacer().Rest(t.Context(), pacer.Snapshot, turn, pacer.Due)
@@ -94,7 +96,7 @@ func TestTablesAreBuffered(t *testing.T) {
 		"Sync": vfs.File.Sync, "SyncData": vfs.File.SyncData, "Close": vfs.File.Close,
 		"SyncTo": func(f vfs.File) error { _, err := f.SyncTo(1); return err },
 	} {
-		fs := backgroundFS{FS: vfs.NewMem(), background: &background{pacer: pacer.New()}}
+		fs := backgroundFS{FS: vfs.NewMem(), background: new(newBackground())}
 		file, err := fs.Create("000007.sst", categoryCompaction)
 		require.NoError(t, err)
 		onDisk := func() []byte {
@@ -135,7 +137,7 @@ func (f heldCompactionsFS) Create(name string, category vfs.DiskWriteCategory) (
 func TestPausesFollowTheBacklog(t *testing.T) {
 	fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}
 	d, o := new(disk), Options{FS: fs, MemTableBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
-	d.background.pacer = pacer.New()
+	d.background = newBackground()
 	require.NoError(t, o.FS.MkdirAll("data", 0o700))
 	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &d.background, &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
@@ -165,7 +167,8 @@ func TestFlushesWaitForSlowCompactions(t *testing.T) {
 		fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}
 		o := Options{FS: fs, MemTableBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}
 		require.NoError(t, fs.MkdirAll("data", 0o700))
-		db, _, err := openData(&manifest{fs: fs, dir: "data"}, o, &background{pacer: pacer.New()}, &space{fs: fs}, func(err error) { t.Error(err) })
+		b := new(newBackground())
+		db, _, err := openData(&manifest{fs: fs, dir: "data"}, o, b, &space{fs: fs}, func(err error) { t.Error(err) })
 		require.NoError(t, err)
 		done := make(chan error, 1)
 		go func() {
@@ -176,10 +179,44 @@ func TestFlushesWaitForSlowCompactions(t *testing.T) {
 			done <- err
 		}()
 		<-time.After(time.Minute)
-		runs := db.Metrics().Levels[0].Sublevels
+		runs, prioritized := db.Metrics().Levels[0].Sublevels, b.disk.Prioritized(cold.Tables)
 		close(fs.release)
 		require.NoError(t, firstError(<-done, db.Close()))
 		require.EqualValues(t, stallSublevels, runs)
+		require.True(t, prioritized)
+		require.False(t, b.disk.Prioritized(cold.Tables))
+	})
+}
+
+func TestFlushesHavePriorityDuringAWriteStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, release, done := new(newBackground()), make(chan struct{}), make(chan error, 1)
+		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") {
+				<-release
+			}
+			return nil
+		}))
+		o := Options{FS: fs, MemTableBytes: 256 << 10, Logger: slog.New(slog.DiscardHandler)}
+		db, _, err := openData(&manifest{fs: fs, dir: "data"}, o, b, &space{fs: fs}, func(err error) { t.Error(err) })
+		require.NoError(t, err)
+		write := func(count byte) (err error) {
+			for key := range count {
+				err = firstError(err, db.Set([]byte{key}, make([]byte, 32<<10), pebble.NoSync))
+			}
+			return err
+		}
+		require.NoError(t, write(12))
+		synctest.Wait()
+		before := b.urgency(false)
+		go func() { done <- write(40) }()
+		synctest.Wait()
+		during := b.urgency(false)
+		close(release)
+		require.NoError(t, <-done)
+		after := b.urgency(false)
+		require.NoError(t, db.Close())
+		require.Equal(t, []pacer.Urgency{pacer.Due, pacer.Urgent, pacer.Due}, []pacer.Urgency{before, during, after})
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/tablerepair"
 )
@@ -36,7 +37,10 @@ func openData(m *manifest, o Options, background *background, space *space, fail
 	defer cache.Unref() // the database holds its own reference
 	scheduler := newScheduler()
 	background.scheduler = scheduler
+	var endStall func() // Pebble has one write stall at a time, and reports both of its ends under its lock
 	events := &pebble.EventListener{
+		WriteStallBegin: func(pebble.WriteStallBeginInfo) { endStall = background.disk.Prioritize(cold.Tables) },
+		WriteStallEnd:   func() { endStall() },
 		BackgroundError: func(err error) { fail(err); scheduler.afterError(err) },
 		FlushEnd:        background.noteFlush,
 		TableIngested:   func(pebble.TableIngestInfo) { background.outdated.Store(true) },

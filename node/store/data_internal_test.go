@@ -8,15 +8,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
-
-	"github.com/kringdb/kring/node/internal/pacer"
 )
 
 // TestLowestLevelHasNoFilter checks that the lowest level, which holds nearly all data, has no filters. They would cost
 // space and time there, and no read uses them.
 func TestLowestLevelHasNoFilter(t *testing.T) {
 	o := Options{FS: vfs.NewMem()}.withDefaults()
-	db, options, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &background{pacer: pacer.New()}, &space{fs: o.FS}, func(err error) { t.Error(err) })
+	db, options, err := openData(&manifest{fs: o.FS, dir: "data"}, o, new(newBackground()), &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
 	for level, o := range options.Levels {
@@ -28,7 +26,7 @@ func TestLowestLevelHasNoFilter(t *testing.T) {
 // must open the data.
 func TestFormatIsThatOfTheReleases(t *testing.T) {
 	o := Options{FS: vfs.NewMem()}.withDefaults()
-	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &background{pacer: pacer.New()}, &space{fs: o.FS}, func(err error) { t.Error(err) })
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, new(newBackground()), &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	require.Equal(t, "024", db.FormatMajorVersion().String())
 	require.NoError(t, db.Close())
@@ -44,7 +42,7 @@ func (sizelessFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 // TestUnknownSpaceIsNoFailure checks that flushes and compactions continue although the free space is unknown.
 func TestUnknownSpaceIsNoFailure(t *testing.T) {
 	o := Options{FS: sizelessFS{vfs.NewMem()}}.withDefaults()
-	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, &background{pacer: pacer.New()}, &space{fs: o.FS}, func(err error) { t.Error(err) })
+	db, _, err := openData(&manifest{fs: o.FS, dir: "data"}, o, new(newBackground()), &space{fs: o.FS}, func(err error) { t.Error(err) })
 	require.NoError(t, err)
 	for round := range 3 {
 		for i := range 100 {

@@ -15,7 +15,6 @@ import (
 	"github.com/kringdb/kring/internal/datadir"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/cold"
-	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/internal/replayed"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/gaps"
@@ -170,8 +169,8 @@ func newDisk(dir string, options Options) *disk {
 		snapshots: make(map[*diskSnapshot]struct{}), installs: make(map[*diskInstall]struct{}),
 		expiries: make(map[ring.PartitionID]*expiryIndex),
 	}
-	d.background.pacer = pacer.New()
-	d.reads = cold.New(d.Pacer())
+	d.background = newBackground()
+	d.reads = d.background.disk
 	d.options.FS, d.files.reads = diskio.ReportWriteErrors(d.reads.Observe(d.options.FS), d.failWrite), d.reads
 	d.membership = membership{fs: d.options.FS, dir: dir, onSettings: d.followLevel}
 	d.scratch.New = func() any { return new([]byte) }

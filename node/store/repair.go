@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/repair"
 )
 
@@ -41,6 +42,7 @@ func (r *repairer) Repair(ctx context.Context, from repair.Source) error {
 		return err
 	}
 	defer r.disk.open.RUnlock()
+	defer r.disk.reads.Prioritize(cold.Tables, cold.Copies)() // reads of the damaged data wait
 	// Tables come before values, because the search for damaged values reads all tables.
 	return errors.Join(r.repairLog(), r.repairTables(ctx, from), r.repairValues(ctx, from), r.save())
 }

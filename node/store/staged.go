@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/pacer"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 	"github.com/kringdb/kring/node/store/internal/gaps"
@@ -235,6 +236,7 @@ func (d *disk) limitStaged() error {
 	if !full {
 		return nil
 	}
+	defer d.reads.Prioritize(cold.Tables)() // a cleanup may read tables while it holds flushing
 	return d.flushStaged(true)
 }
 

@@ -69,7 +69,7 @@ func (o *observedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	if f.Fd() != vfs.InvalidFd && !o.supportsWriteBack(f) { // writing a piece back could take a full sync
 		return f, nil
 	}
-	return &newFile{File: f, fs: o}, nil
+	return &newFile{File: f, fs: o, work: workOf(o.PathBase(name), c)}, nil
 }
 
 func (o *observedFS) wrap(f vfs.File, name string) *file {

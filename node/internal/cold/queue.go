@@ -10,6 +10,7 @@ type class uint8
 
 const (
 	ofLog      class = iota // never waits
+	ofUrgent                // background work that requests wait for (priority.go)
 	ofRequests              // and other random reads; Disk.Each limits those of jobs
 	ofBackground
 	classes
@@ -21,6 +22,7 @@ const requestsShare = 2
 // operation is one read, write or sync of the device.
 type operation struct {
 	class class
+	work  Work // only background operations have one
 	write bool
 	bytes int
 
@@ -49,8 +51,9 @@ type queue struct {
 	depth   depth
 	waiting [classes][]*operation
 	running [classes]int
-	load    int // slots in use
-	owed    int // slots that requests get before the next background operation
+	waiters [works]int // unreleased calls of Prioritize
+	load    int        // slots in use
+	owed    int        // slots that requests get before the next background operation
 	use     Use
 	changed time.Time
 	crowded time.Time // the last start of an operation that was not alone
@@ -66,7 +69,7 @@ func (q *queue) enter(o *operation) {
 		return
 	}
 	o.admitted = make(chan struct{})
-	q.waiting[o.class] = append(q.waiting[o.class], o)
+	q.enqueue(o)
 	q.dispatch()
 	q.mu.Unlock()
 	<-o.admitted
@@ -90,32 +93,45 @@ func (q *queue) leave(o *operation, took time.Duration) {
 	q.dispatch()
 }
 
-// dispatch starts waiting operations. The class whose turn it is may always have one in progress, and so may requests.
-// So neither the log nor a stuck write blocks all reads.
-func (q *queue) dispatch() {
-	for {
-		requests := len(q.waiting[ofRequests]) > 0
-		next := ofRequests
-		if len(q.waiting[ofBackground]) > 0 && (!requests || q.owed == 0) {
-			next = ofBackground
-		} else if !requests {
-			return
+// queued returns the number of waiting operations.
+func (q *queue) queued() int {
+	return len(q.waiting[ofUrgent]) + len(q.waiting[ofRequests]) + len(q.waiting[ofBackground])
+}
+
+// next returns the class that may start an operation. The class whose turn it is may always have one in progress, and so
+// may requests and urgent work. So neither the log nor a stuck write blocks all reads.
+func (q *queue) next(limit int) (_ class, ok bool) {
+	// Requests keep as many operations in progress as urgent work, so that a long write stall does not stop the reads.
+	order := [...]class{ofUrgent, ofBackground, ofRequests}
+	if len(q.waiting[ofUrgent]) > 0 && q.running[ofUrgent] >= q.running[ofRequests] {
+		order = [...]class{ofRequests, ofUrgent, ofBackground}
+	}
+	for _, c := range order {
+		outOfTurn := c == ofBackground && q.owed > 0 && len(q.waiting[ofRequests]) > 0
+		if len(q.waiting[c]) > 0 && !outOfTurn && (q.load < limit || q.running[c] == 0) {
+			return c, true
 		}
+	}
+	return 0, false
+}
+
+// dispatch starts waiting operations.
+func (q *queue) dispatch() {
+	for q.queued() > 0 {
 		limit := q.depth.limit(q.changed)
-		if q.load >= limit && q.running[next] > 0 {
-			if !requests || q.running[ofRequests] > 0 {
-				return
-			}
-			next = ofRequests
+		next, ok := q.next(limit)
+		if !ok {
+			return
 		}
 		o := q.waiting[next][0]
 		q.waiting[next] = q.waiting[next][1:]
 		if next == ofBackground {
 			q.owed = requestsShare * o.slots()
-		} else {
+		}
+		if next == ofRequests {
 			q.owed = max(q.owed-o.slots(), 0)
 		}
-		others := q.running[ofRequests] + q.running[ofBackground]
+		others := q.running[ofUrgent] + q.running[ofRequests] + q.running[ofBackground]
 		o.alone = others == 0 || others == 1 && limit == 1
 		if !o.alone {
 			q.crowded = q.changed
@@ -137,7 +153,7 @@ func (q *queue) advance() {
 	if q.load > 0 {
 		q.use.Busy += now.Sub(q.changed)
 	}
-	if len(q.waiting[ofRequests])+len(q.waiting[ofBackground]) > 0 {
+	if q.queued() > 0 {
 		q.use.Queued += now.Sub(q.changed)
 	}
 	q.changed = now

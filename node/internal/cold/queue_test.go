@@ -71,7 +71,8 @@ func (r *rig) load(l volume.Limits, callers, bytes, writers int) (s served) {
 	slices.Sort(syncs)
 	s.used = float64(after.Reads-before.Reads) / float64(seconds*l.Operations)
 	s.used = max(s.used, float64(after.ReadBytes-before.ReadBytes)/float64(seconds*l.Bytes))
-	s.background, s.sync = slots[ofBackground]/(slots[ofBackground]+slots[ofRequests]), syncs[len(syncs)*95/100]
+	s.background = 1 - slots[ofRequests]/(slots[ofUrgent]+slots[ofBackground]+slots[ofRequests])
+	s.sync = syncs[len(syncs)*95/100]
 	return s
 }
 
@@ -104,6 +105,47 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWorkHasPriorityOnlyWhileRequestsWaitForIt(t *testing.T) {
+	for _, operations := range []int{250, 3000} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &rig{Disk: New(pacer.New())}
+			limits := volume.Limits{Operations: operations, Bytes: 125e6, Latency: time.Millisecond}
+			defer r.Prioritize(Tables)()
+			release := r.Prioritize(Copies)
+			urgent := r.load(limits, 64, 4096, 16)
+			release()
+			usual := r.load(limits, 64, 4096, 16)
+			assert.InDelta(t, 0.7, urgent.background, 0.15)
+			assert.InDelta(t, 1./3, usual.background, 0.05)
+			assert.Less(t, urgent.sync, 2*usual.sync)
+		})
+	}
+}
+
+func TestQueuedOperationsInheritPriority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, served := New(pacer.New()), make(chan Work, works)
+		q, first, second := &d.queue, &operation{class: ofUrgent}, &operation{class: ofBackground}
+		q.depth.set(1)
+		q.enter(first)
+		q.enter(second)
+		for w := range works {
+			go func() {
+				o := &operation{class: ofBackground, work: w}
+				q.enter(o)
+				served <- w
+				q.leave(o, 0)
+			}()
+			synctest.Wait()
+		}
+		defer d.Prioritize(Tables, LogFiles)()
+		q.leave(first, 0)
+		require.Equal(t, []Work{LogFiles, manifest, Tables}, []Work{<-served, <-served, <-served})
+		q.leave(second, 0)
+		require.Equal(t, Copies, <-served)
+	})
 }
 
 func TestBurstsDeepenOnlyTheQueueOfADiskWithoutLimits(t *testing.T) {
@@ -162,7 +204,7 @@ func TestAStuckOperationBlocksNoOtherClass(t *testing.T) {
 					q.enter(&operation{class: c})
 				}
 			}
-			require.Equal(t, [classes]int{1, 1, 1}, q.running)
+			require.Equal(t, [classes]int{1, 1, 1, 1}, q.running)
 		})
 	}
 }

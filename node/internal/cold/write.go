@@ -32,6 +32,7 @@ func (f *logFile) SyncData() error {
 type newFile struct {
 	vfs.File
 	fs            *observedFS
+	work          Work
 	written, sent int64
 	sending       sync.WaitGroup
 	failure       atomic.Pointer[error] // Linux reports a failed write only once, so every later sync returns it
@@ -62,7 +63,8 @@ func (f *newFile) firstFailure() error {
 
 // send returns when the device has room for the next bytes. The writer prepares further ones while these are written.
 func (f *newFile) send(bytes int64) {
-	q, o, from := &f.fs.disk.queue, &operation{class: ofBackground, write: true, bytes: int(bytes)}, f.sent
+	q, from := &f.fs.disk.queue, f.sent
+	o := &operation{class: ofBackground, work: f.work, write: true, bytes: int(bytes)}
 	f.sent += bytes
 	q.enter(o)
 	finish := func(took time.Duration, err error) {

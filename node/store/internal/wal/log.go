@@ -38,7 +38,7 @@ const (
 )
 
 // Category labels the log's writes in statistics.
-const Category vfs.DiskWriteCategory = "kring-log"
+const Category = cold.LogCategory
 
 // RecordMoved is a copy of an earlier entry, so that the segment with the original can be dropped. It has no position.
 const RecordMoved entry.RecordKind = 128
@@ -60,7 +60,7 @@ type Config struct {
 	SegmentBytes int64
 	Store        ring.StoreID // salts the checksums
 	Pacer        *pacer.Pacer // for the creation of files
-	Disk         *cold.Disk   // for Load
+	Disk         *cold.Disk   // for Load, and for the priority of new files
 	KeepPast     bool         // Replay keeps the segments before the first needed one (retain.go)
 
 	// OnSynced reports that all records up to a position are durable, or that the log has stopped. Positions count the records

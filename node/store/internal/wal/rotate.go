@@ -3,6 +3,7 @@ package wal
 import (
 	"fmt"
 
+	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/store/internal/diskio"
 )
 
@@ -57,17 +58,20 @@ func (l *Log) makeReady() (*segment, error) {
 func (l *Log) askReady() {
 	if !l.askedReady {
 		l.askedReady = true
-		l.files.bulk.Store(l.traffic.bulk())
+		l.files.skipZeros.Store(l.traffic.bulk())
 		l.traffic = traffic{}
 		l.want <- struct{}{}
 	}
 }
 
-// nextSegment returns a segment with room for need bytes.
+// nextSegment returns a segment with room for need bytes. All writes wait meanwhile, so a file that is not ready gets no
+// further zeros, and its remaining operations have priority.
 func (l *Log) nextSegment(need int64) (*segment, error) {
 	l.files.waited.Add(1)
 	defer l.files.waited.Add(-1)
+	defer l.config.Disk.Prioritize(cold.LogFiles)()
 	l.askReady()
+	l.files.skipZeros.Store(true)
 	var seg *segment
 	select {
 	case seg = <-l.ready:

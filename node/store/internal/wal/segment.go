@@ -60,8 +60,8 @@ type segmentFiles struct {
 	pacer *pacer.Pacer
 	// waited counts the goroutines that wait for a file to be created.
 	waited atomic.Int32
-	// bulk is set while the log gets large writes. New files are then not filled with zeros.
-	bulk atomic.Bool
+	// skipZeros is set while the traffic is bulk, or once the log needs the new file. Its rest is then only reserved.
+	skipZeros atomic.Bool
 }
 
 // list returns the numbers of the existing files, ascending.
@@ -127,16 +127,45 @@ func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
 // For small writes, that takes longer than the write itself, so the file is filled with zeros. For large writes, the
 // zeros would cost more: they double what the disk has to write.
 func (s *segmentFiles) fill(f vfs.File, size int64) error {
-	if !s.bulk.Load() {
-		return s.writeZeros(f, size)
+	work := s.pacer.Begin(pacer.LogFile, nil)
+	for written := int64(0); written < size; written += calmBytes {
+		if s.skipZeros.Load() {
+			return reserve(f, written, size)
+		}
+		if err := writeZeros(f, min(size-written, calmBytes)); err != nil {
+			return err
+		}
+		if written+calmBytes >= size || s.waited.Load() > 0 {
+			continue
+		}
+		if _, err := f.SyncTo(written + calmBytes); err != nil {
+			return err
+		}
+		work.Pause(context.Background())
 	}
-	if err := f.Preallocate(0, size); diskio.IsNoSpace(err) {
+	return nil
+}
+
+// reserve extends a file from written to size bytes. Where it cannot reserve space, it writes zeros, which also reveal
+// a failing disk.
+func reserve(f vfs.File, written, size int64) error {
+	if err := f.Preallocate(written, size-written); diskio.IsNoSpace(err) {
 		return err
 	} else if err != nil {
-		return s.writeZeros(f, size) // the file system cannot reserve space
+		return writeZeros(f, size-written)
 	}
 	_, err := f.WriteAt([]byte{0}, size-1)
 	return err
+}
+
+func writeZeros(f vfs.File, bytes int64) error {
+	for zeros := make([]byte, zeroBytes); bytes > 0; bytes -= zeroBytes {
+		clear(zeros) // vfs.File may change what it writes
+		if _, err := f.Write(zeros[:min(bytes, zeroBytes)]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // traffic is what the log has written since it last asked for a file.
@@ -150,27 +179,6 @@ const (
 
 func (t traffic) bulk() bool {
 	return t.bytes > t.records*bulkRecordBytes && t.bytes > t.syncs*bulkSyncBytes
-}
-
-func (s *segmentFiles) writeZeros(f vfs.File, size int64) error {
-	zeros := make([]byte, min(size, zeroBytes))
-	work := s.pacer.Begin(pacer.LogFile, nil)
-	for written := int64(0); written < size; {
-		clear(zeros) // vfs.File may change what it writes
-		n, err := f.Write(zeros[:min(size-written, int64(len(zeros)))])
-		if err != nil {
-			return err
-		}
-		written += int64(n)
-		if written%calmBytes != 0 || written == size || s.waited.Load() > 0 {
-			continue
-		}
-		if _, err := f.SyncTo(written); err != nil {
-			return err
-		}
-		work.Pause(context.Background())
-	}
-	return nil
 }
 
 // recycle gives an old file a new number. Its old frames contain the old number, so they are ignored.

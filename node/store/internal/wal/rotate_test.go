@@ -1,0 +1,99 @@
+package wal
+
+import (
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/volume"
+	"github.com/kringdb/kring/node/entry"
+	"github.com/kringdb/kring/node/internal/cold"
+	"github.com/kringdb/kring/node/internal/pacer"
+)
+
+const testSegmentBytes = 4 << 20
+
+func startLog(t *testing.T, fs vfs.FS) *Log {
+	p := pacer.New()
+	disk := cold.New(p)
+	l := New(Config{
+		FS: disk.Observe(fs), SegmentBytes: testSegmentBytes, Pacer: p, Disk: disk,
+		OnSynced: func(uint64, error) {}, OnFail: func(err error) { t.Error(err) }, OnFile: func() {},
+	})
+	require.NoError(t, l.OpenSegment())
+	l.Start()
+	t.Cleanup(func() { require.NoError(t, l.Close()) })
+	return l
+}
+
+// commit writes records of one size, and returns how long it has waited for their sync.
+func commit(t *testing.T, l *Log, records, bytes int) time.Duration {
+	began, batch := time.Now(), l.Begin()
+	for range records {
+		batch.Add(&entry.Record{Kind: entry.RecordEntry, Payload: make([]byte, bytes)}, 1)
+	}
+	batch.End()
+	l.Wake()
+	require.NoError(t, l.WaitDurable(l.Tail()))
+	return time.Since(began)
+}
+
+// readAtRandom keeps the disk busy with cold reads until the test ends.
+func readAtRandom(t *testing.T, fs vfs.FS) {
+	f, err := fs.Open(SegmentName(1))
+	require.NoError(t, err)
+	var readers sync.WaitGroup
+	var ended atomic.Bool
+	for i := range int64(16) {
+		readers.Go(func() {
+			for b := make([]byte, 4096); !ended.Load(); {
+				_, err := f.ReadAt(b, i<<16)
+				assert.NoError(t, err)
+			}
+		})
+	}
+	t.Cleanup(func() {
+		ended.Store(true)
+		readers.Wait()
+		require.NoError(t, f.Close())
+	})
+}
+
+// noPreallocation is a file system that cannot reserve space.
+type noPreallocation struct{ vfs.FS }
+
+type noPreallocationFile struct{ vfs.File }
+
+func (fs noPreallocation) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(name, c)
+	return noPreallocationFile{f}, err
+}
+
+func (noPreallocationFile) Preallocate(int64, int64) error { return syscall.ENOTSUP }
+
+func TestLogDoesNotWaitBehindReadsForItsNextFile(t *testing.T) {
+	for fs, limit := range map[vfs.FS]time.Duration{
+		vfs.NewMem(): 200 * time.Millisecond, noPreallocation{vfs.NewMem()}: 550 * time.Millisecond,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var v volume.Volume
+			l := startLog(t, v.Files(fs))
+			v.Limit(volume.Limits{Operations: 100, Latency: time.Millisecond})
+			readAtRandom(t, l.config.FS)
+			<-time.After(3 * time.Second) // the queue finds its depth
+			var longest time.Duration
+			for len(l.Segments()) < 3 {
+				longest = max(longest, commit(t, l, 600, 800))
+			}
+			assert.Less(t, longest, limit)
+			assert.False(t, l.config.Disk.Prioritized(cold.LogFiles))
+		})
+	}
+}
