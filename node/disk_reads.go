@@ -242,5 +242,8 @@ func (d *diskReads) collectors() []prometheus.Collector {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "kring_node_disk_waiting_reads", Help: "Reads of requests that wait for the disk.",
 		}, func() float64 { return float64(d.waiting()) }),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "kring_node_disk_queue_depth", Help: "Limit on the small operations that the disk gets at a time, 1 to 128.",
+		}, func() float64 { return float64(d.disk.Depth()) }),
 	}
 }
