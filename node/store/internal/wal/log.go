@@ -168,7 +168,7 @@ func (b Batch) Add(r *entry.Record, generation uint32) Location {
 		l.waiting = append(l.waiting, f)
 	}
 	before := len(f.buf)
-	if before+need+zeroBytes > cap(f.buf) { // with room for the padding
+	if before+need+zeroBytes > cap(f.buf) { // with room for the usual padding
 		f.buf = slices.Grow(f.buf, max(need, frameTargetBytes-before)+zeroBytes)
 	}
 	var payload int
@@ -283,8 +283,8 @@ func (l *Log) write(frames []*frame) error {
 			kind: frameBatch, segment: seg.number, offset: uint32(l.offset), synced: uint32(l.syncedTo), records: f.records,
 		}
 		h.seal(f.buf, l.salt)
-		if _, err := seg.file.WriteAt(seg.padded(f.buf, l.offset), l.offset); err != nil {
-			return fmt.Errorf("store: write %s at %d: %w", seg.name, l.offset, err)
+		if err := seg.writeFrame(f.buf, l.offset); err != nil {
+			return err
 		}
 		l.offset += int64(len(f.buf))
 		l.traffic.bytes, l.traffic.records = l.traffic.bytes+len(f.buf), l.traffic.records+int(f.records)
@@ -343,8 +343,8 @@ func (l *Log) mark(closing bool) error {
 	var b [frameHeaderBytes]byte
 	h := frameHeader{kind: frameMark, segment: seg.number, offset: uint32(l.offset), synced: uint32(l.syncedTo)}
 	h.seal(b[:], l.salt)
-	if _, err := seg.file.WriteAt(b[:], l.offset); err != nil {
-		return fmt.Errorf("store: write %s at %d: %w", seg.name, l.offset, err)
+	if err := seg.writeFrame(b[:], l.offset); err != nil {
+		return err
 	}
 	if closing {
 		if err := seg.file.SyncData(); err != nil {
@@ -366,8 +366,8 @@ func (l *Log) rotate(seg *segment, f *frame) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := next.file.WriteAt(sealStart(next.number, seg.number, l.offset, l.salt), 0); err != nil {
-		return nil, fmt.Errorf("store: write %s: %w", next.name, err)
+	if err := next.writeFrame(sealStart(next.number, seg.number, l.offset, l.salt), 0); err != nil {
+		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

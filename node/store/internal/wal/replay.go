@@ -267,8 +267,8 @@ func (l *Log) OpenSegment() error {
 	l.segments = append(l.segments, seg)
 	l.bytes += seg.size
 	seg.first, l.durable = l.end, l.end
-	if _, err := seg.file.WriteAt(sealStart(seg.number, previous, previousEnd, l.salt), 0); err != nil {
-		return fmt.Errorf("store: write %s: %w", seg.name, err)
+	if err := seg.writeFrame(sealStart(seg.number, previous, previousEnd, l.salt), 0); err != nil {
+		return err
 	}
 	if err := seg.file.SyncData(); err != nil {
 		return fmt.Errorf("store: sync %s: %w", seg.name, err)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -34,6 +36,8 @@ type segment struct {
 	retired bool
 	// holdsValues is set if pointers may refer to the file (values.go). Log.mu guards it.
 	holdsValues bool
+	// blockBytes is the unit of the padding. The first writeFrame sets it.
+	blockBytes int64
 }
 
 // SegmentSuffix ends the name of each segment.
@@ -84,15 +88,40 @@ func (s *segmentFiles) list() ([]uint64, error) {
 // one of them is written later, it counts all of them as written by the process (/proc/PID/io).
 const zeroBytes = 4 << 10
 
-// padded appends zeros to the last frame, up to the end of a page that it begins. Linux reads a page that is not cached
-// before it changes a part of it, which would add a read of the device to most syncs.
-func (s *segment) padded(frame []byte, offset int64) []byte {
-	end := offset + int64(len(frame))
-	lastPage := (end - 1) / zeroBytes * zeroBytes
-	if lastPage < offset {
-		return frame
+// maxBlockBytes is the largest block of Linux's page cache. Network file systems and ZFS report larger sizes, which only
+// describe their preferred writes.
+const maxBlockBytes = 64 << 10
+
+// blockBytes returns the unit in which the operating system reads a file: a page, or a larger block of its file system.
+func blockBytes(info os.FileInfo) int64 {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return zeroBytes
 	}
-	return append(frame, make([]byte, min(lastPage+zeroBytes, s.size)-end)...)
+	if page := os.Getpagesize(); int(stat.Blksize) < page || stat.Blksize > maxBlockBytes {
+		return int64(page)
+	}
+	return int64(stat.Blksize) //nolint:unconvert // its type depends on the platform
+}
+
+// writeFrame writes the last frame, with zeros up to the end of a block that it begins. Linux reads a block that is not
+// cached before it changes a part of it, which would add a read of the device to most syncs.
+func (s *segment) writeFrame(frame []byte, offset int64) error {
+	if s.blockBytes == 0 {
+		info, err := s.file.Stat()
+		if err != nil {
+			return fmt.Errorf("store: %w", err)
+		}
+		s.blockBytes = blockBytes(info)
+	}
+	end := offset + int64(len(frame))
+	if lastBlock := (end - 1) / s.blockBytes * s.blockBytes; lastBlock >= offset {
+		frame = append(frame, make([]byte, min(lastBlock+s.blockBytes, s.size)-end)...)
+	}
+	if _, err := s.file.WriteAt(frame, offset); err != nil {
+		return fmt.Errorf("store: write %s at %d: %w", s.name, offset, err)
+	}
+	return nil
 }
 
 // While no goroutine waits for a new file, it is synced in pieces of calmBytes, with pauses between them. If all 16 MiB
