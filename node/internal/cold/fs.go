@@ -28,8 +28,8 @@ type observedFS struct {
 	hasWriteBack bool // set by probe
 }
 
-// supportsWriteBack probes the call once, with an empty file. That needs no I/O, so an error can only come from a kernel
-// or a seccomp filter without the call. The code of the error cannot tell: failed writes have the same codes.
+// supportsWriteBack probes the call once, with an empty file. That needs no I/O, so an error can only come from a
+// kernel or a seccomp filter without the call. The code of the error cannot tell: failed writes have the same codes.
 func (o *observedFS) supportsWriteBack(empty vfs.File) bool {
 	o.probe.Do(func() {
 		if o.native {

@@ -98,8 +98,8 @@ func (q *queue) queued() int {
 	return len(q.waiting[ofUrgent]) + len(q.waiting[ofRequests]) + len(q.waiting[ofBackground])
 }
 
-// next returns the class that may start an operation. The class whose turn it is may always have one in progress, and so
-// may requests and urgent work. So neither the log nor a stuck write blocks all reads.
+// next returns the class that may start an operation. The class whose turn it is may always have one in progress, and
+// so may requests and urgent work. So neither the log nor a stuck write blocks all reads.
 func (q *queue) next(limit int) (_ class, ok bool) {
 	// Requests keep as many operations in progress as urgent work, so that a long write stall does not stop the reads.
 	order := [...]class{ofUrgent, ofBackground, ofRequests}

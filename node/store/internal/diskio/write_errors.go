@@ -6,9 +6,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ReportWriteErrors returns a file system that passes each failed write or sync to report, and then returns the error to
-// its caller. So the error has its effect even if the caller can do without the file, or tries again. A lack of space is
-// left to the caller. Unwrap returns fs.
+// ReportWriteErrors returns a file system that passes each failed write or sync to report, and then returns the error
+// to its caller. So the error has its effect even if the caller can do without the file, or tries again. A lack of
+// space is left to the caller. Unwrap returns fs.
 func ReportWriteErrors(fs vfs.FS, report func(error)) vfs.FS {
 	return &reportingFS{FS: fs, report: report}
 }

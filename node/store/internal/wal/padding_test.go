@@ -48,7 +48,8 @@ func (i blockInfo) Sys() any { return i.stat }
 func TestFirstWriteOfEachBlockCoversIt(t *testing.T) {
 	page := os.Getpagesize()
 	for stat, block := range map[*syscall.Stat_t]int{
-		{Blksize: 512}: page, {Blksize: 16 << 10}: max(page, 16<<10), {Blksize: 64 << 10}: 64 << 10, {Blksize: 1 << 20}: page,
+		{Blksize: 512}: page, {Blksize: 16 << 10}: max(page, 16<<10),
+		{Blksize: 64 << 10}: 64 << 10, {Blksize: 1 << 20}: page,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			written := 0

@@ -64,8 +64,8 @@ func (l *Log) askReady() {
 	}
 }
 
-// nextSegment returns a segment with room for need bytes. All writes wait meanwhile, so a file that is not ready gets no
-// further zeros, and its remaining operations have priority.
+// nextSegment returns a segment with room for need bytes. All writes wait meanwhile, so a file that is not ready gets
+// no further zeros, and its remaining operations have priority.
 func (l *Log) nextSegment(need int64) (*segment, error) {
 	l.files.waited.Add(1)
 	defer l.files.waited.Add(-1)

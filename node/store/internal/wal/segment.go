@@ -88,11 +88,12 @@ func (s *segmentFiles) list() ([]uint64, error) {
 // one of them is written later, it counts all of them as written by the process (/proc/PID/io).
 const zeroBytes = 4 << 10
 
-// maxBlockBytes is the largest block of Linux's page cache. Network file systems and ZFS report larger sizes, which only
-// describe their preferred writes.
+// maxBlockBytes is the largest block of Linux's page cache. Network file systems and ZFS report larger sizes, which
+// only describe their preferred writes.
 const maxBlockBytes = 64 << 10
 
-// blockBytes returns the unit in which the operating system reads a file: a page, or a larger block of its file system.
+// blockBytes returns the unit in which the operating system reads a file: a page, or a larger block of its file
+// system.
 func blockBytes(info os.FileInfo) int64 {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
@@ -104,8 +105,8 @@ func blockBytes(info os.FileInfo) int64 {
 	return int64(stat.Blksize) //nolint:unconvert // its type depends on the platform
 }
 
-// writeFrame writes the last frame, with zeros up to the end of a block that it begins. Linux reads a block that is not
-// cached before it changes a part of it, which would add a read of the device to most syncs.
+// writeFrame writes the last frame, with zeros up to the end of a block that it begins. Linux reads a block that is
+// not cached before it changes a part of it, which would add a read of the device to most syncs.
 func (s *segment) writeFrame(frame []byte, offset int64) error {
 	if s.blockBytes == 0 {
 		info, err := s.file.Stat()
