@@ -269,6 +269,9 @@ func (l *Log) take() (frames []*frame, closing bool, err error) {
 // write writes frames to the log and syncs it.
 func (l *Log) write(frames []*frame) error {
 	for _, f := range frames {
+		if l.traffic.bytes == 0 {
+			l.traffic.since = time.Now()
+		}
 		seg := l.current()
 		if l.offset+int64(len(f.buf)) > seg.size || l.isDamaged(seg) {
 			if err := l.sync(seg); err != nil {
@@ -303,8 +306,10 @@ func (l *Log) sync(seg *segment) error {
 	if err := seg.file.SyncData(); err != nil {
 		return fmt.Errorf("store: sync %s: %w", seg.name, err)
 	}
-	l.latency.add(time.Since(begun))
+	took := time.Since(begun)
+	l.latency.add(took)
 	l.traffic.syncs++
+	l.traffic.syncTime += took
 	l.syncedTo = l.offset
 	return nil
 }

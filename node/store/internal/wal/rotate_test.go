@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -94,6 +95,42 @@ func TestLogDoesNotWaitBehindReadsForItsNextFile(t *testing.T) {
 			}
 			assert.Less(t, longest, limit)
 			assert.False(t, l.config.Disk.Prioritized(cold.LogFiles))
+		})
+	}
+}
+
+func TestFilesGetZerosUnlessLargeWritesKeepTheLogBusy(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		records, bytes int
+		latency, pause time.Duration
+		zeros          bool
+	}{
+		"large values at a low rate":     {1, 16_000, ms, 10 * ms, true},
+		"large values at a high rate":    {8, 16_000, ms, 10 * ms, false},
+		"large values on a slow disk":    {4, 16_000, 50 * ms, 0, false},
+		"one caller with 4 KiB":          {1, 4096, ms / 10, 0, true},
+		"many callers with small values": {200, 200, ms, 0, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var zeros atomic.Int64
+			var v volume.Volume
+			v.Limit(volume.Limits{Latency: c.latency})
+			l := startLog(t, v.Files(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+				if op.Kind == errorfs.OpFileWrite && op.Path == SegmentName(2) {
+					zeros.Add(zeroBytes)
+				}
+				return nil
+			}))))
+			for len(l.Segments()) < 2 {
+				commit(t, l, c.records, c.bytes)
+				<-time.After(c.pause)
+			}
+			if c.zeros {
+				assert.EqualValues(t, testSegmentBytes, zeros.Load(), name)
+			} else {
+				assert.Zero(t, zeros.Load(), name)
+			}
 		})
 	}
 }

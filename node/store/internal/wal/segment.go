@@ -154,8 +154,8 @@ func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
 }
 
 // fill gives a new file its size. A sync into space that is only reserved must also commit the file system's journal.
-// For small writes, that takes longer than the write itself, so the file is filled with zeros. For large writes, the
-// zeros would cost more: they double what the disk has to write.
+// That usually takes longer than the write itself, so the file is filled with zeros. For bulk traffic, the zeros
+// would cost more: they double what the disk has to write.
 func (s *segmentFiles) fill(f vfs.File, size int64) error {
 	work := s.pacer.Begin(pacer.LogFile, nil)
 	for written := int64(0); written < size; written += calmBytes {
@@ -199,16 +199,30 @@ func writeZeros(f vfs.File, bytes int64) error {
 }
 
 // traffic is what the log has written since it last asked for a file.
-type traffic struct{ bytes, records, syncs int }
+type traffic struct {
+	bytes, records, syncs int
+	since                 time.Time
+	syncTime              time.Duration
+}
 
-// Traffic is bulk from these averages on.
+// Writes are large from these averages on.
 const (
 	bulkRecordBytes = 1 << 10
 	bulkSyncBytes   = 12 << 10
 )
 
+// The log is busy from this rate on, or if it spends this share of its time in syncs, as it does on a slow disk.
+const (
+	busyBytesPerSecond = 4 << 20
+	busySyncShare      = 0.75
+)
+
+// bulk reports whether zeros would cost more than they save. They are cheap for any writes while the log is not busy.
 func (t traffic) bulk() bool {
-	return t.bytes > t.records*bulkRecordBytes && t.bytes > t.syncs*bulkSyncBytes
+	large := t.bytes > t.records*bulkRecordBytes && t.bytes > t.syncs*bulkSyncBytes
+	seconds := time.Since(t.since).Seconds()
+	busy := float64(t.bytes) > seconds*busyBytesPerSecond || t.syncTime.Seconds() > seconds*busySyncShare
+	return large && busy
 }
 
 // recycle gives an old file a new number. Its old frames contain the old number, so they are ignored.

@@ -100,10 +100,3 @@ func longestSync(b *testing.B, files *segmentFiles, synced *segment) time.Durati
 	}
 	return longest
 }
-
-func TestOnlyLargeWritesAreBulk(t *testing.T) {
-	require.True(t, traffic{bytes: 4 << 20, records: 1000, syncs: 100}.bulk())
-	require.False(t, traffic{bytes: 4 << 20, records: 1000, syncs: 1000}.bulk(), "one caller with 4 KiB")
-	require.False(t, traffic{bytes: 4 << 20, records: 20000, syncs: 100}.bulk(), "many callers with small values")
-	require.False(t, traffic{}.bulk())
-}
