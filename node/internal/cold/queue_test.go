@@ -71,7 +71,8 @@ func (r *rig) load(l volume.Limits, callers, bytes, writers int) (s served) {
 	slices.Sort(syncs)
 	s.used = float64(after.Reads-before.Reads) / float64(seconds*l.Operations)
 	s.used = max(s.used, float64(after.ReadBytes-before.ReadBytes)/float64(seconds*l.Bytes))
-	s.background, s.sync = slots[ofBackground]/(slots[ofBackground]+slots[ofRequests]), syncs[len(syncs)*95/100]
+	s.background = 1 - slots[ofRequests]/(slots[ofUrgent]+slots[ofBackground]+slots[ofRequests])
+	s.sync = syncs[len(syncs)*95/100]
 	return s
 }
 
@@ -104,6 +105,48 @@ func TestQueueFillsAnyVolumeAndKeepsSyncsShort(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestWorkHasPriorityOnlyWhileRequestsWaitForIt(t *testing.T) {
+	for _, operations := range []int{250, 3000} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &rig{Disk: New(pacer.New())}
+			limits := volume.Limits{Operations: operations, Bytes: 125e6, Latency: time.Millisecond}
+			defer r.Prioritize(Tables)()
+			release := r.Prioritize(Copies)
+			urgent := r.load(limits, 64, 4096, 16)
+			release()
+			usual := r.load(limits, 64, 4096, 16)
+			assert.Greater(t, urgent.background, 0.55)
+			assert.Less(t, urgent.background, 0.9, "reads continue")
+			assert.InDelta(t, 1./3, usual.background, 0.05)
+			assert.Less(t, urgent.sync, 2*usual.sync)
+		})
+	}
+}
+
+func TestQueuedOperationsInheritPriority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, served := New(pacer.New()), make(chan Work, works)
+		q, first, second := &d.queue, &operation{class: ofUrgent}, &operation{class: ofBackground}
+		q.depth.set(1)
+		q.enter(first)
+		q.enter(second)
+		for w := range works {
+			go func() {
+				o := &operation{class: ofBackground, work: w}
+				q.enter(o)
+				served <- w
+				q.leave(o, 0)
+			}()
+			synctest.Wait()
+		}
+		defer d.Prioritize(Tables, LogFiles)()
+		q.leave(first, 0)
+		require.Equal(t, []Work{LogFiles, manifest, Tables}, []Work{<-served, <-served, <-served})
+		q.leave(second, 0)
+		require.Equal(t, Copies, <-served)
+	})
 }
 
 func TestBurstsDeepenOnlyTheQueueOfADiskWithoutLimits(t *testing.T) {
@@ -162,7 +205,7 @@ func TestAStuckOperationBlocksNoOtherClass(t *testing.T) {
 					q.enter(&operation{class: c})
 				}
 			}
-			require.Equal(t, [classes]int{1, 1, 1}, q.running)
+			require.Equal(t, [classes]int{1, 1, 1, 1}, q.running)
 		})
 	}
 }
@@ -192,4 +235,21 @@ func TestANewFileReachesTheDeviceInPieces(t *testing.T) {
 	failure = nil
 	require.ErrorIs(t, f.SyncData(), syscall.EIO, "the device reports a lost piece only once")
 	require.ErrorIs(t, f.Close(), syscall.EIO)
+}
+
+func TestANewFileKeepsTheErrorOfAnySync(t *testing.T) {
+	syncTo := func(f vfs.File) error { _, err := f.SyncTo(1); return err }
+	syncs := []func(vfs.File) error{vfs.File.Sync, vfs.File.SyncData, syncTo}
+	for _, first := range syncs {
+		var failure error
+		faulty := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(errorfs.Op) error { return failure }))
+		f, err := New(pacer.New()).Observe(faulty).Create("table", vfs.WriteCategoryUnspecified)
+		require.NoError(t, err)
+		failure = syscall.EIO
+		require.ErrorIs(t, first(f), syscall.EIO)
+		failure = nil
+		for _, later := range syncs {
+			require.ErrorIs(t, later(f), syscall.EIO)
+		}
+	}
 }

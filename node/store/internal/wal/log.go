@@ -38,7 +38,7 @@ const (
 )
 
 // Category labels the log's writes in statistics.
-const Category vfs.DiskWriteCategory = "kring-log"
+const Category = cold.LogCategory
 
 // RecordMoved is a copy of an earlier entry, so that the segment with the original can be dropped. It has no position.
 const RecordMoved entry.RecordKind = 128
@@ -60,7 +60,7 @@ type Config struct {
 	SegmentBytes int64
 	Store        ring.StoreID // salts the checksums
 	Pacer        *pacer.Pacer // for the creation of files
-	Disk         *cold.Disk   // for Load
+	Disk         *cold.Disk   // for Load, and for the priority of new files
 	KeepPast     bool         // Replay keeps the segments before the first needed one (retain.go)
 
 	// OnSynced reports that all records up to a position are durable, or that the log has stopped. Positions count the records
@@ -168,7 +168,7 @@ func (b Batch) Add(r *entry.Record, generation uint32) Location {
 		l.waiting = append(l.waiting, f)
 	}
 	before := len(f.buf)
-	if before+need+zeroBytes > cap(f.buf) { // with room for the padding
+	if before+need+zeroBytes > cap(f.buf) { // with room for the usual padding
 		f.buf = slices.Grow(f.buf, max(need, frameTargetBytes-before)+zeroBytes)
 	}
 	var payload int
@@ -269,6 +269,9 @@ func (l *Log) take() (frames []*frame, closing bool, err error) {
 // write writes frames to the log and syncs it.
 func (l *Log) write(frames []*frame) error {
 	for _, f := range frames {
+		if l.traffic.bytes == 0 {
+			l.traffic.since = time.Now()
+		}
 		seg := l.current()
 		if l.offset+int64(len(f.buf)) > seg.size || l.isDamaged(seg) {
 			if err := l.sync(seg); err != nil {
@@ -283,8 +286,8 @@ func (l *Log) write(frames []*frame) error {
 			kind: frameBatch, segment: seg.number, offset: uint32(l.offset), synced: uint32(l.syncedTo), records: f.records,
 		}
 		h.seal(f.buf, l.salt)
-		if _, err := seg.file.WriteAt(seg.padded(f.buf, l.offset), l.offset); err != nil {
-			return fmt.Errorf("store: write %s at %d: %w", seg.name, l.offset, err)
+		if err := seg.writeFrame(f.buf, l.offset); err != nil {
+			return err
 		}
 		l.offset += int64(len(f.buf))
 		l.traffic.bytes, l.traffic.records = l.traffic.bytes+len(f.buf), l.traffic.records+int(f.records)
@@ -303,8 +306,10 @@ func (l *Log) sync(seg *segment) error {
 	if err := seg.file.SyncData(); err != nil {
 		return fmt.Errorf("store: sync %s: %w", seg.name, err)
 	}
-	l.latency.add(time.Since(begun))
+	took := time.Since(begun)
+	l.latency.add(took)
 	l.traffic.syncs++
+	l.traffic.syncTime += took
 	l.syncedTo = l.offset
 	return nil
 }
@@ -343,8 +348,8 @@ func (l *Log) mark(closing bool) error {
 	var b [frameHeaderBytes]byte
 	h := frameHeader{kind: frameMark, segment: seg.number, offset: uint32(l.offset), synced: uint32(l.syncedTo)}
 	h.seal(b[:], l.salt)
-	if _, err := seg.file.WriteAt(b[:], l.offset); err != nil {
-		return fmt.Errorf("store: write %s at %d: %w", seg.name, l.offset, err)
+	if err := seg.writeFrame(b[:], l.offset); err != nil {
+		return err
 	}
 	if closing {
 		if err := seg.file.SyncData(); err != nil {
@@ -366,8 +371,8 @@ func (l *Log) rotate(seg *segment, f *frame) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := next.file.WriteAt(sealStart(next.number, seg.number, l.offset, l.salt), 0); err != nil {
-		return nil, fmt.Errorf("store: write %s: %w", next.name, err)
+	if err := next.writeFrame(sealStart(next.number, seg.number, l.offset, l.salt), 0); err != nil {
+		return nil, err
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -34,6 +36,8 @@ type segment struct {
 	retired bool
 	// holdsValues is set if pointers may refer to the file (values.go). Log.mu guards it.
 	holdsValues bool
+	// blockBytes is the unit of the padding. The first writeFrame sets it.
+	blockBytes int64
 }
 
 // SegmentSuffix ends the name of each segment.
@@ -60,8 +64,8 @@ type segmentFiles struct {
 	pacer *pacer.Pacer
 	// waited counts the goroutines that wait for a file to be created.
 	waited atomic.Int32
-	// bulk is set while the log gets large writes. New files are then not filled with zeros.
-	bulk atomic.Bool
+	// skipZeros is set while the traffic is bulk, or once the log needs the new file. Its rest is then only reserved.
+	skipZeros atomic.Bool
 }
 
 // list returns the numbers of the existing files, ascending.
@@ -84,15 +88,41 @@ func (s *segmentFiles) list() ([]uint64, error) {
 // one of them is written later, it counts all of them as written by the process (/proc/PID/io).
 const zeroBytes = 4 << 10
 
-// padded appends zeros to the last frame, up to the end of a page that it begins. Linux reads a page that is not cached
-// before it changes a part of it, which would add a read of the device to most syncs.
-func (s *segment) padded(frame []byte, offset int64) []byte {
-	end := offset + int64(len(frame))
-	lastPage := (end - 1) / zeroBytes * zeroBytes
-	if lastPage < offset {
-		return frame
+// maxBlockBytes is the largest block of Linux's page cache. Network file systems and ZFS report larger sizes, which
+// only describe their preferred writes.
+const maxBlockBytes = 64 << 10
+
+// blockBytes returns the unit in which the operating system reads a file: a page, or a larger block of its file
+// system.
+func blockBytes(info os.FileInfo) int64 {
+	stat, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return zeroBytes
 	}
-	return append(frame, make([]byte, min(lastPage+zeroBytes, s.size)-end)...)
+	if page := os.Getpagesize(); int(stat.Blksize) < page || stat.Blksize > maxBlockBytes {
+		return int64(page)
+	}
+	return int64(stat.Blksize) //nolint:unconvert // its type depends on the platform
+}
+
+// writeFrame writes the last frame, with zeros up to the end of a block that it begins. Linux reads a block that is
+// not cached before it changes a part of it, which would add a read of the device to most syncs.
+func (s *segment) writeFrame(frame []byte, offset int64) error {
+	if s.blockBytes == 0 {
+		info, err := s.file.Stat()
+		if err != nil {
+			return fmt.Errorf("store: %w", err)
+		}
+		s.blockBytes = blockBytes(info)
+	}
+	end := offset + int64(len(frame))
+	if lastBlock := (end - 1) / s.blockBytes * s.blockBytes; lastBlock >= offset {
+		frame = append(frame, make([]byte, min(lastBlock+s.blockBytes, s.size)-end)...)
+	}
+	if _, err := s.file.WriteAt(frame, offset); err != nil {
+		return fmt.Errorf("store: write %s at %d: %w", s.name, offset, err)
+	}
+	return nil
 }
 
 // While no goroutine waits for a new file, it is synced in pieces of calmBytes, with pauses between them. If all 16 MiB
@@ -124,53 +154,75 @@ func (s *segmentFiles) create(number uint64, size int64) (*segment, error) {
 }
 
 // fill gives a new file its size. A sync into space that is only reserved must also commit the file system's journal.
-// For small writes, that takes longer than the write itself, so the file is filled with zeros. For large writes, the
-// zeros would cost more: they double what the disk has to write.
+// That usually takes longer than the write itself, so the file is filled with zeros. For bulk traffic, the zeros
+// would cost more: they double what the disk has to write.
 func (s *segmentFiles) fill(f vfs.File, size int64) error {
-	if !s.bulk.Load() {
-		return s.writeZeros(f, size)
-	}
-	if err := f.Preallocate(0, size); diskio.IsNoSpace(err) {
-		return err
-	} else if err != nil {
-		return s.writeZeros(f, size) // the file system cannot reserve space
-	}
-	_, err := f.WriteAt([]byte{0}, size-1)
-	return err
-}
-
-// traffic is what the log has written since it last asked for a file.
-type traffic struct{ bytes, records, syncs int }
-
-// Traffic is bulk from these averages on.
-const (
-	bulkRecordBytes = 1 << 10
-	bulkSyncBytes   = 12 << 10
-)
-
-func (t traffic) bulk() bool {
-	return t.bytes > t.records*bulkRecordBytes && t.bytes > t.syncs*bulkSyncBytes
-}
-
-func (s *segmentFiles) writeZeros(f vfs.File, size int64) error {
-	zeros := make([]byte, min(size, zeroBytes))
 	work := s.pacer.Begin(pacer.LogFile, nil)
-	for written := int64(0); written < size; {
-		clear(zeros) // vfs.File may change what it writes
-		n, err := f.Write(zeros[:min(size-written, int64(len(zeros)))])
-		if err != nil {
+	for written := int64(0); written < size; written += calmBytes {
+		if s.skipZeros.Load() {
+			return reserve(f, written, size)
+		}
+		if err := writeZeros(f, min(size-written, calmBytes)); err != nil {
 			return err
 		}
-		written += int64(n)
-		if written%calmBytes != 0 || written == size || s.waited.Load() > 0 {
+		if written+calmBytes >= size || s.waited.Load() > 0 {
 			continue
 		}
-		if _, err := f.SyncTo(written); err != nil {
+		if _, err := f.SyncTo(written + calmBytes); err != nil {
 			return err
 		}
 		work.Pause(context.Background())
 	}
 	return nil
+}
+
+// reserve extends a file from written to size bytes. Where it cannot reserve space, it writes zeros, which also reveal
+// a failing disk.
+func reserve(f vfs.File, written, size int64) error {
+	if err := f.Preallocate(written, size-written); diskio.IsNoSpace(err) {
+		return err
+	} else if err != nil {
+		return writeZeros(f, size-written)
+	}
+	_, err := f.WriteAt([]byte{0}, size-1)
+	return err
+}
+
+func writeZeros(f vfs.File, bytes int64) error {
+	for zeros := make([]byte, zeroBytes); bytes > 0; bytes -= zeroBytes {
+		clear(zeros) // vfs.File may change what it writes
+		if _, err := f.Write(zeros[:min(bytes, zeroBytes)]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// traffic is what the log has written since it last asked for a file.
+type traffic struct {
+	bytes, records, syncs int
+	since                 time.Time
+	syncTime              time.Duration
+}
+
+// Writes are large from these averages on.
+const (
+	bulkRecordBytes = 1 << 10
+	bulkSyncBytes   = 12 << 10
+)
+
+// The log is busy from this rate on, or if it spends this share of its time in syncs, as it does on a slow disk.
+const (
+	busyBytesPerSecond = 4 << 20
+	busySyncShare      = 0.75
+)
+
+// bulk reports whether zeros would cost more than they save. They are cheap for any writes while the log is not busy.
+func (t traffic) bulk() bool {
+	large := t.bytes > t.records*bulkRecordBytes && t.bytes > t.syncs*bulkSyncBytes
+	seconds := time.Since(t.since).Seconds()
+	busy := float64(t.bytes) > seconds*busyBytesPerSecond || t.syncTime.Seconds() > seconds*busySyncShare
+	return large && busy
 }
 
 // recycle gives an old file a new number. Its old frames contain the old number, so they are ignored.
