@@ -111,7 +111,8 @@ func (r *runs) write(drain func(take func(tree.Item) error) error) (err error) {
 		return err
 	}
 	r.all = append(r.all, io.NewSectionReader(r.file, begin, r.end-begin))
-	return Explain(to.Flush())
+	// Only a sync reports a failed write-back. Without it, a later read could return zeros in place of the items.
+	return Explain(errors.Join(to.Flush(), r.file.Sync()))
 }
 
 // run is a run that is being read, with its lowest remaining item.
