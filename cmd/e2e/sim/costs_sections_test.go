@@ -26,9 +26,11 @@ func costSections() []costSection {
 			m.failover()
 		}},
 		{name: "larger-values", title: "3,000 values of 6 KB", keys: 3000, valueBytes: 6000, measure: (*costMeter).jobs},
+		{name: "join", title: "20,000 values of 6 KB", keys: 20_000, valueBytes: 6000, measure: (*costMeter).join},
 		{name: "more-data", title: "ten times the keys", keys: 60_000, measure: func(m *costMeter) {
 			m.requests(append([]string{"GET of 1 KB, not cached"}, listings...)...)
 			m.readingJobs()
+			m.join()
 		}},
 		{name: "small-gateway", title: "the gateway has 256 MiB", gatewayMemory: 256 << 20, measure: func(m *costMeter) {
 			m.export()
@@ -70,8 +72,11 @@ func (m *costMeter) jobs() {
 	m.command("import", "import %s/export", m.dir)
 	m.compact()
 	m.command("restore", "restore %s/backup --prefix %s --overwrite", m.dir, dataPrefix)
-	m.compact()
-	m.sleep(2 * store.DefaultRetainFor)   // otherwise the joiner may get each value three times, from the log
+}
+
+// join adds a node after the log has been trimmed, so that it gets snapshots.
+func (m *costMeter) join() {
+	m.sleep(2 * store.DefaultRetainFor)
 	m.job("join", m.dataBytes/2, func() { // the new node takes half of the copies of its zone
 		s := m.add(identity.Node)
 		s.start()
