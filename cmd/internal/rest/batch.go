@@ -76,14 +76,17 @@ func (c *Client) Atomic(ctx context.Context, lines []byte, idempotency string) (
 // breaks, it continues after the last key, at another gateway if the first is unreachable. It fails if an attempt ends with
 // an error that is not temporary, or if again does not allow another one.
 func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byte) error, again func() bool) error {
-	query := url.Values{"values": {"true"}, "prefix_base64": {Base64(prefix)}}
+	query := url.Values{"values": {"true"}, "summary": {"true"}, "prefix_base64": {Base64(prefix)}}
 	if len(prefix) == 0 {
 		query.Del("prefix_base64")
 	}
 	for {
 		last, sure, err := c.exportOnce(ctx, query, take)
-		if err == nil && (sure || last == nil) || ctx.Err() != nil {
-			return err
+		if err == nil && (sure || last == nil) {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
 		}
 		var refused *takeError
 		if errors.As(err, &refused) {
@@ -99,8 +102,12 @@ func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byt
 		if err == nil {
 			continue
 		}
-		var p *Problem
-		if errors.As(err, &p) && !p.Retryable || !again() {
+		p, answered := errors.AsType[*Problem](err)
+		if answered && p.Status == http.StatusBadRequest && query.Has("summary") {
+			query.Del("summary") // Release 0.2.0 does not know it.
+			continue
+		}
+		if answered && !p.Retryable || !again() {
 			return err
 		}
 	}
@@ -109,9 +116,8 @@ func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byt
 // takeError is an error of the caller's function.
 type takeError struct{ error }
 
-// exportOnce returns the last line that it has taken. It is sure that the stream is complete if HTTP marks its end. Old
-// proxies end an answer by closing the connection, which looks the same if they have cut it. Then, Export asks for the keys
-// after the last one, until there are none.
+// exportOnce returns the last line that it has taken. It is sure that the stream is complete only if the gateway says so,
+// because a proxy may end a cut answer like a complete one. Otherwise, Export asks for further keys until there are none.
 func (c *Client) exportOnce(ctx context.Context, query url.Values, take func([]byte) error) (last []byte, sure bool, err error) {
 	response, err := c.Do(ctx, Request{
 		Method: http.MethodGet, Path: api.KeysPath, Query: query, Header: http.Header{"Accept": {"application/x-ndjson"}},
@@ -120,23 +126,26 @@ func (c *Client) exportOnce(ctx context.Context, query url.Values, take func([]b
 		return nil, false, err
 	}
 	defer response.Body.Close()
-	sure = response.ProtoMajor > 1 || response.ContentLength >= 0 || len(response.TransferEncoding) > 0
 	lines := bufio.NewReaderSize(response.Body, 256<<10)
 	for {
 		line, err := lines.ReadBytes('\n')
 		if errors.Is(err, io.EOF) && len(line) == 0 {
-			return last, sure, nil
+			return last, false, nil
 		}
 		if err != nil { // also in the middle of a line
 			return last, false, err
 		}
-		var failure struct {
+		var end struct {
+			Complete  bool   `json:"complete"`
 			Error     string `json:"error"`
 			Code      string `json:"code"`
 			Retryable bool   `json:"retryable"`
 		}
-		if !isKeyLine(line) && json.Unmarshal(line, &failure) == nil && failure.Error != "" {
-			return last, false, &Problem{Detail: failure.Error, Code: failure.Code, Retryable: failure.Retryable, Status: http.StatusServiceUnavailable}
+		if !isKeyLine(line) && json.Unmarshal(line, &end) == nil && end.Error != "" {
+			return last, false, &Problem{Detail: end.Error, Code: end.Code, Retryable: end.Retryable, Status: http.StatusServiceUnavailable}
+		}
+		if end.Complete {
+			return last, true, nil
 		}
 		if err := take(line); err != nil {
 			return last, false, &takeError{err}

@@ -34,3 +34,25 @@ func TestExportThroughAnOldProxy(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "{\"key\":\"a\"}\n{\"key\":\"b\"}\n{\"key\":\"c\"}\n", got.String())
 }
+
+func TestOnlyTheGatewayEndsAnExport(t *testing.T) {
+	const a, b = "{\"key\":\"a\"}\n", "{\"key\":\"b\"}\n"
+	for _, summary := range []string{"{\"complete\":true,\"keys\":1}\n", ""} {
+		parts := map[string]string{"": a, Base64([]byte("a\x00")): b + summary}
+		if summary != "" {
+			parts[Base64([]byte("b\x00"))] = "{\"key\":\"written after the end\"}\n"
+		}
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if summary == "" && r.URL.Query().Has("summary") {
+				w.WriteHeader(http.StatusBadRequest)
+				return
+			}
+			fmt.Fprint(w, parts[r.URL.Query().Get("start_base64")])
+		}))
+		t.Cleanup(s.Close)
+		got := ""
+		take := func(line []byte) error { got += string(line); return nil }
+		require.NoError(t, clientOf(t, s.URL).Export(t.Context(), nil, take, func() bool { return false }))
+		require.Equal(t, a+b, got)
+	}
+}

@@ -272,7 +272,7 @@ func TestPagesAreHiddenAndSpared(t *testing.T) {
 		return keys
 	}
 	require.Equal(t, visible, list(client.Range{}))
-	require.Equal(t, visible[:5], list(client.Range{Limit: 5}))
+	require.Equal(t, visible, list(client.Range{Limit: 2}))
 	require.Equal(t, []string{".redis/scripts/s", ".redis/p"}, list(client.Range{Start: []byte(".redis/2"), End: []byte(ownkeys.Anchors + "~"), Reverse: true}))
 	require.Empty(t, list(client.Range{Prefix: []byte(ownkeys.Pages)}))
 	require.Empty(t, list(client.Range{Prefix: []byte(ownkeys.Anchors + "{")}))
@@ -356,4 +356,23 @@ func TestExportOfATreeThatNeverRests(t *testing.T) {
 	}
 	require.ErrorContains(t, err, `"queue" has changed during every try`)
 	require.False(t, kverr.Retryable(kverr.CodeOf(err)))
+}
+
+func TestADeletedCollectionDoesNotEndAListing(t *testing.T) {
+	type lister = func(Store, context.Context, client.Range) iter.Seq2[client.Item, error]
+	for _, list := range []lister{Store.Scan, Store.Export} {
+		for reverse, want := range map[bool]string{false: "az", true: "za"} {
+			m, got := newMemory(t, 1<<20), ""
+			m.advance(new(0), 200, 0)
+			stable := map[string]client.Value{"a": {}, "z": {}}
+			maps.Copy(m.values, stable)
+			m.beforePages = func() { m.values = stable }
+			r := client.Range{Start: []byte("a"), Values: true, Limit: 2, Reverse: reverse}
+			for item, err := range list(m.Store, t.Context(), r) {
+				require.NoError(t, err)
+				got += string(item.Key)
+			}
+			require.Equal(t, want, got)
+		}
+	}
 }

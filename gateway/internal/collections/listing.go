@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kringdb/kring/internal/folder"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -27,17 +28,14 @@ func isPage(key []byte) bool { return len(key) > 0 && tree.UserKey(key, nil) == 
 // after returns the first key after all that begin with a hidden prefix.
 func after(hidden string) []byte { return []byte(strings.TrimSuffix(hidden, "/") + "0") }
 
-// visible is client.Scan without pages and anchors, and without the folders that have nothing else.
+// visible is client.Scan without pages and anchors, and without the folders that have nothing else. Like
+// withoutPages, it ends only with its range.
 func (s Store) visible(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
 	if len(r.Separator) == 0 || !hides(r.Prefix) {
 		return s.withoutPages(ctx, r)
 	}
 	return func(yield func(client.Item, error) bool) {
-		wider, count := r, 0
-		if r.Limit > 0 {
-			wider.Limit += len(tree.Hidden)
-		}
-		for item, err := range s.withoutPages(ctx, wider) {
+		for item, err := range s.withoutPages(ctx, r) {
 			shown := true
 			if item.Folder && hides(item.Key) {
 				shown, err = s.hasKeys(ctx, client.Range{Prefix: item.Key, Start: r.Start, End: r.End, Limit: 1})
@@ -45,8 +43,7 @@ func (s Store) visible(ctx context.Context, r client.Range) iter.Seq2[client.Ite
 			if !shown && err == nil {
 				continue
 			}
-			count++
-			if !yield(item, err) || err != nil || count == r.Limit {
+			if !yield(item, err) || err != nil {
 				return
 			}
 		}
@@ -61,28 +58,33 @@ func (s Store) hasKeys(ctx context.Context, r client.Range) (bool, error) {
 }
 
 // withoutPages is client.Scan without pages and anchors. It skips them only once it meets one.
+//
+// It ends only with its range or with an error, so the layers above may drop keys. Limit is the size of one read.
 func (s Store) withoutPages(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
-	if !hides(r.Prefix) && !isPage(r.Prefix) {
-		return s.core.Client.Scan(ctx, r)
-	}
+	folders := folder.Rule{Separator: r.Separator, PrefixBytes: len(r.Prefix)}
 	return func(yield func(client.Item, error) bool) {
-		for again := !isPage(r.Prefix); again && (len(r.End) == 0 || bytes.Compare(r.Start, r.End) < 0); {
-			again = false
-			for item, err := range s.core.Client.Scan(ctx, r) {
+		for rest, more := r, !isPage(r.Prefix); more; {
+			var before, behind []byte // The next read continues at one of these bounds.
+			count := 0
+			for item, err := range s.core.Client.Scan(ctx, rest) {
 				if hidden := tree.HiddenPrefixOf(item.Key); hidden != "" {
-					again = true
-					if r.Reverse {
-						r.End = []byte(hidden)
-					} else {
-						r.Start = after(hidden)
-					}
+					before, behind = []byte(hidden), after(hidden)
 					break
 				}
-				if !yield(item, err) || err != nil || r.Limit == 1 {
+				if !yield(item, err) || err != nil {
 					return
 				}
-				r.Limit = max(r.Limit-1, 0)
+				count++
+				if count == r.Limit {
+					before, behind = item.Key, folders.After(item.Key)
+				}
 			}
+			if r.Reverse {
+				rest.End = before
+			} else {
+				rest.Start = behind
+			}
+			more = before != nil && (len(rest.End) == 0 || bytes.Compare(rest.Start, rest.End) < 0)
 		}
 	}
 }
@@ -104,17 +106,21 @@ func (s Store) shown(ctx context.Context, item *client.Item) (client.Item, error
 	return itemOf(item.Key, &v), err
 }
 
-// Scan is client.Scan. Without values, a collection has its size with its pages.
+// Scan is client.Scan, but it ends only with its range or with an error: Limit says after how many keys the caller
+// expects to leave the loop. Without values, a collection has its size with its pages.
 func (s Store) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Item, error] {
 	if !r.Values {
-		return s.sized(ctx, s.visible(ctx, r))
+		return s.sized(ctx, s.visible(ctx, r), r.Limit)
 	}
 	return func(yield func(client.Item, error) bool) {
 		for item, err := range s.visible(ctx, r) {
 			if err == nil && tree.IsHead(item.Attributes.ContentType) {
 				item, err = s.shown(ctx, &item)
+				if kverr.CodeOf(err) == kverr.NotFound {
+					continue
+				}
 			}
-			if kverr.CodeOf(err) != kverr.NotFound && (!yield(item, err) || err != nil) {
+			if !yield(item, err) || err != nil {
 				return
 			}
 		}
@@ -255,6 +261,7 @@ func (s Store) DeletePrefix(ctx context.Context, prefix []byte, progress func(de
 				return deleted, err
 			}
 			key = item.Key
+			break
 		}
 		length := len(prefix)
 		for length <= len(key) && hides(key[:length]) {

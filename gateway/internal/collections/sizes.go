@@ -53,14 +53,16 @@ func (s Store) Usage(ctx context.Context, prefix []byte, within [][]byte) (*krin
 	return tally.Result(), gaps, nil
 }
 
-// sized adds the pages to the size of each collection in a listing without values.
-func (s Store) sized(ctx context.Context, items iter.Seq2[client.Item, error]) iter.Seq2[client.Item, error] {
+// sized adds the pages to the size of each collection in a listing without values. It does not read beyond the
+// expected number of keys unless the caller continues.
+func (s Store) sized(ctx context.Context, items iter.Seq2[client.Item, error], expected int) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		var waiting []client.Item // begins with a collection
 		for item, err := range items {
+			expected--
 			switch {
 			case err == nil && (len(waiting) > 0 || tree.IsHead(item.Attributes.ContentType)):
-				if waiting = append(waiting, item); len(waiting) == sizedAtOnce {
+				if waiting = append(waiting, item); len(waiting) == sizedAtOnce || expected == 0 {
 					if !s.yieldSized(ctx, waiting, yield) {
 						return
 					}

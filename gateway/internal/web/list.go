@@ -213,7 +213,7 @@ func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cu
 }
 
 func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *listing) error {
-	l.Limit = l.page + 1 // the one more says whether there is a next page
+	l.Limit = l.page + 1 // A full page has a cursor if a key follows it.
 	page, err := exchange.Fetch(x, timeout, exchange.Listing, func(ctx context.Context) (*pageText, int, error) {
 		var slot admission.Ticket
 		defer slot.Leave()
@@ -281,6 +281,9 @@ func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
 		if item.Attributes.ContentType != tree.PartType {
 			s.last = item.Key
 			s.keys++
+		}
+		if l.Limit > 0 && s.keys == uint64(l.Limit) {
+			break
 		}
 		if s.text.Held() < streamWrites {
 			continue
