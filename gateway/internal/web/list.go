@@ -44,6 +44,7 @@ type listing struct {
 	client.Range
 	page    int    // keys on a page
 	scope   uint64 // hash of the range, so that a cursor of another listing is refused
+	resumed string // the cursor of the request; empty: it begins with its range
 	stream  bool
 	summary bool // the last line of a stream says that it is complete
 }
@@ -141,6 +142,9 @@ func parseListing(q exchange.Query, stream bool) (*listing, error) {
 const cursorFormat = 1
 
 func (l *listing) cursor(last []byte) string {
+	if last == nil {
+		return l.resumed
+	}
 	direction := byte(0)
 	if l.Reverse {
 		direction = 1
@@ -163,6 +167,7 @@ func (l *listing) resume(text string) error {
 		}
 		return kverr.Newf(kverr.BadRequest, "cursor= belongs to another listing: repeat %s of the page before", same)
 	}
+	l.resumed = text
 	if l.Reverse {
 		l.End = last
 	} else {
@@ -272,9 +277,12 @@ func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
 	x.Memory.Caller = x.Caller
 	s := &listStream{exchange: x, listing: l, text: jsonout.Text{Inline: streamWrites}}
 	longest := int(2 * srv.core.Limits.MaxValueBytes)
-	for item, err := range srv.keys.Export(admission.WithMeter(x.Context(), s.awaitMemory), l.Range) {
-		if err != nil {
-			return s.fail(kverr.As(cmp.Or(s.noMemory, err)))
+	ctx, cancel := srv.untilStop(x.Context())
+	defer cancel()
+	metered := admission.WithMeter(ctx, func(bytes int) bool { return s.awaitMemory(ctx, bytes) })
+	for item, err := range srv.keys.Export(metered, l.Range) {
+		if err != nil || ctx.Err() != nil {
+			return s.fail(kverr.As(cmp.Or(context.Cause(ctx), s.noMemory, err)))
 		}
 		appendKey(&s.text, &item, l.Values, longest)
 		x.Memory.Set(max(s.text.Held()-streamWrites, 0)) // a connection has memory for one write
@@ -305,7 +313,7 @@ func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
 }
 
 // awaitMemory is the meter of a stream, which cannot start again and therefore waits where it is.
-func (s *listStream) awaitMemory(bytes int) bool {
+func (s *listStream) awaitMemory(ctx context.Context, bytes int) bool {
 	s.waiting.Lock()
 	defer s.waiting.Unlock()
 	switch x := s.exchange; {
@@ -313,7 +321,7 @@ func (s *listStream) awaitMemory(bytes int) bool {
 	case x.Status == 0:
 		s.noMemory = x.AwaitMemory(&x.Memory, bytes)
 	default:
-		s.noMemory = x.Memory.Wait(x.Context(), admission.Request{Cost: bytes, Deadline: time.Now().Add(listPatience)})
+		s.noMemory = x.Memory.Wait(ctx, admission.Request{Cost: bytes, Deadline: time.Now().Add(listPatience)})
 	}
 	return s.noMemory == nil
 }
@@ -336,7 +344,9 @@ func (s *listStream) fail(e *kverr.Error) error {
 	s.text.JSON = append(s.text.JSON, encodeLine(map[string]any{
 		"error": e.Error(), "code": kverr.Name(e.Code), "retryable": kverr.Retryable(e.Code), "next": s.listing.cursor(s.last),
 	})...)
-	_ = s.flush() // the client has gone, or learns it from the end of the connection
+	if s.flush() == nil {
+		flushBeforeAbort(s.exchange)
+	}
 	return s.abort()
 }
 

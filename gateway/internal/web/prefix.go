@@ -74,7 +74,7 @@ func (srv *Server) deleteFor(ctx context.Context, r *http.Request, prefix []byte
 	return srv.keys.DeletePrefix(ctx, prefix, func(deleted uint64) error {
 		select {
 		case <-srv.core.Ending():
-			return kverr.New(kverr.Unavailable, "this gateway is stopping")
+			return errStopping
 		default:
 		}
 		if err := srv.mayDelete(r, prefix); err != nil || progress == nil {
@@ -86,6 +86,8 @@ func (srv *Server) deleteFor(ctx context.Context, r *http.Request, prefix []byte
 
 // streamDeletion deletes a prefix and sends the progress. After an error, the last line has it and the connection breaks.
 func (srv *Server) streamDeletion(ctx context.Context, x *exchange.Exchange, prefix []byte) error {
+	ctx, cancel := srv.untilStop(ctx)
+	defer cancel()
 	var sent time.Time
 	send := func(line api.Deleted) error {
 		sent = time.Now()
@@ -103,10 +105,14 @@ func (srv *Server) streamDeletion(ctx context.Context, x *exchange.Exchange, pre
 	if err == nil {
 		return send(api.Deleted{Deleted: deleted, Complete: true})
 	}
+	if kverr.CodeOf(err) == kverr.Canceled {
+		err = cmp.Or(context.Cause(ctx), err)
+	}
 	if x.Status == 0 {
 		return err
 	}
 	e := kverr.As(err)
 	defer httpconn.BreakOff(x.Request)
+	defer flushBeforeAbort(x)
 	return errors.Join(err, send(api.Deleted{Deleted: deleted, Error: e.Message, Code: kverr.Name(e.Code)}))
 }

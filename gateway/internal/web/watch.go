@@ -251,7 +251,7 @@ func (ws *watchers) add(w *watcher) error {
 	defer ws.mu.Unlock()
 	switch {
 	case ws.ended:
-		return kverr.Retry(kverr.Unavailable, time.Second, "this gateway is stopping")
+		return errStopping
 	case !ws.open.TryCharge(w.share, 1):
 		return ws.open.Full
 	case ws.all == nil:
