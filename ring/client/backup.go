@@ -3,12 +3,14 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/internal/wallclock"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -221,8 +223,14 @@ func (b Backups) onNode(ctx context.Context, t *ring.Table, id ring.NodeID, call
 	if b.bulk {
 		conn = n.bulk
 	}
-	service := kringv1.NewBackupServiceClient(conn)
-	if err := conn.meter.Call(ctx, backupCallTimeout, func(ctx context.Context) error { return call(ctx, service) }); err != nil {
+	calling, cancel := progress.WithTimeout(ctx, backupCallTimeout)
+	defer cancel()
+	defer progress.Observe(calling, &conn.meter.Received)()
+	defer conn.keepOpen(ctx, func() {})()
+	if err := call(calling, kringv1.NewBackupServiceClient(conn)); err != nil {
+		if errors.Is(context.Cause(calling), context.DeadlineExceeded) {
+			err = context.DeadlineExceeded
+		}
 		e := nodeError(err)
 		return kverr.Retry(e.Code, e.RetryAfter, "node "+string(id)+": "+e.Message)
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/flow"
+	"github.com/kringdb/kring/internal/flow/trickle"
+	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -70,10 +72,18 @@ func (n *node) doLarge(ctx context.Context, q *call, w *waiter, bytes int) *kver
 			r.Cost = max(bytes, link.Limit()/uncountedReads)
 		}
 	}
+	left := time.Until(w.deadline)
+	if w.ofJob { // Its timeout pauses in the queue.
+		r.Deadline = time.Now().Add(trickle.LongestWait)
+		defer progress.Observe(ctx, &n.bulk.meter.Received)()
+	}
 	return n.carry(ctx, link, r, func() int {
+		if w.ofJob {
+			w.deadline = time.Now().Add(left)
+		}
 		n.do(ctx, w, true)
 		switch {
-		case w.err != nil && w.err.Code == kverr.Deadline && bytes >= n.limits.largeValue:
+		case w.err != nil && w.err.Code == kverr.Deadline && !w.ofJob && bytes >= n.limits.largeValue:
 			explained := *w.err
 			explained.Message += fmt.Sprintf("; %s may need longer on this network: allow more time", wording.Size(uint64(bytes)))
 			w.err = &explained

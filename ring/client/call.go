@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/progress"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -93,9 +94,11 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	if !ok {
 		deadline = time.Now().Add(c.cfg.Timeout)
 	}
-	w.deadline, w.ownTime = deadline, !ok
+	w.ofJob = !ok && !q.mutation && progress.IsJob(ctx)
+	w.deadline, w.ownTime = deadline, !ok && !w.ofJob
 	c.fill(w, q)
-	if c.near != nil && c.near.Zone() != "" && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
+	// A job reads from primaries, because a near read would abandon a long transfer.
+	if c.near != nil && c.near.Zone() != "" && !w.ofJob && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
 		return c.readInZone(ctx, q, w)
 	}
 	return c.askPrimary(ctx, q, w)

@@ -1,6 +1,11 @@
 package client
 
-import "time"
+import (
+	"context"
+	"time"
+
+	"github.com/kringdb/kring/internal/progress"
+)
 
 // expire ends the requests that have passed their deadline and whose caller's context has none. One timer per stream,
 // set for the earliest deadline, serves them all. A timer per request would cost more than finding the request's
@@ -71,5 +76,21 @@ func (s *batchStream) endTimers() {
 		if t != nil {
 			t.Stop()
 		}
+	}
+}
+
+// doForJob is do with a timeout that runs only while no data arrives.
+func (s *batchStream) doForJob(ctx context.Context, w *waiter) {
+	reading, cancel := progress.WithTimeout(ctx, time.Until(w.deadline))
+	defer cancel()
+	defer progress.Observe(reading, &s.meter.Received)()
+	s.do(reading, w)
+	switch {
+	case w.err != nil && reading.Err() != nil && ctx.Err() == nil:
+		w.err = errTimeout
+	case w.err == errWithdrawn: // The new primary gets the time that the transfer had left.
+		w.deadline, _ = progress.Deadline(reading)
+	case bytesOfValues(w.response) > 0:
+		progress.Report(ctx)
 	}
 }

@@ -103,13 +103,16 @@ func (n *node) exchange(ctx context.Context, q *call, w *waiter) *kverr.Error {
 
 // do sends w on one of the streams; see batchStream.do.
 func (n *node) do(ctx context.Context, w *waiter, large bool) {
+	s, started := n.small, &n.smallStart
 	if large {
-		n.largeStart.Do(func() { n.start(n.large) })
-		n.large.do(ctx, w)
-		return
+		s, started = n.large, &n.largeStart
 	}
-	n.smallStart.Do(func() { n.start(n.small) })
-	n.small.do(ctx, w)
+	started.Do(func() { n.start(s) })
+	if w.ofJob {
+		s.doForJob(ctx, w)
+	} else {
+		s.do(ctx, w)
+	}
 }
 
 // start runs s until close.

@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/folder"
+	"github.com/kringdb/kring/internal/progress"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -121,8 +122,9 @@ func itemOf(m *kringv1.ScanResponse_Item) Item {
 // partition has no source, the scan returns nothing, so that no key is missing.
 type scan struct {
 	client   *Client
-	from, to []byte // the range; to is nil without an end
-	last     []byte // the last key that was returned; nil: none
+	from, to []byte        // the range; to is nil without an end
+	last     []byte        // the last key that was returned; nil: none
+	timeout  time.Duration // for the next key, if the context has no deadline
 	reverse  bool
 	values   bool
 	folders  folder.Rule
@@ -181,7 +183,7 @@ func (s *scan) readAhead(ctx context.Context) (stop func()) {
 }
 
 func newScan(c *Client, r *Range) *scan {
-	s := &scan{client: c, from: bytes.Clone(r.Start), reverse: r.Reverse, values: r.Values}
+	s := &scan{client: c, from: bytes.Clone(r.Start), reverse: r.Reverse, values: r.Values, timeout: c.cfg.Timeout}
 	if len(r.Separator) > 0 {
 		s.folders = folder.Rule{Separator: bytes.Clone(r.Separator), PrefixBytes: len(r.Prefix)}
 	}
@@ -288,20 +290,20 @@ func (s *scan) fill(ctx context.Context) error {
 	if len(s.loose) == 0 && len(s.hungry()) == 0 {
 		return nil
 	}
-	reading := ctx // the client's own timeout ends the retries, but no answer that is arriving
-	if _, ok := ctx.Deadline(); !ok {
+	if s.counts {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, s.client.cfg.Timeout)
+		ctx, cancel = s.client.withTimeout(ctx)
 		defer cancel()
 	}
-	if s.counts {
-		reading = ctx
+	deadline, fixed := ctx.Deadline()
+	if !fixed { // The scan's own timeout ends the retries, but no answer that is arriving.
+		deadline = time.Now().Add(s.timeout)
 	}
 	b := backoff.Backoff{Base: retryBase, Max: retryMax}
 	for {
 		changed := s.client.cachedRing.Changed()
-		failure := s.place()
-		if err := s.read(reading); err != nil {
+		failure, began := s.place(), time.Now()
+		if err := s.read(ctx); err != nil {
 			if !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
 				return err
 			}
@@ -310,10 +312,15 @@ func (s *scan) fill(ctx context.Context) error {
 		if len(s.loose) == 0 && len(s.hungry()) == 0 {
 			return nil
 		}
+		var expired <-chan time.Time
+		if !fixed { // A read outlasts its timeout only while data arrives.
+			deadline = deadline.Add(max(time.Since(began)-s.nodeTimeout(), 0))
+			expired = time.After(time.Until(deadline))
+		}
 		if failure == nil {
 			continue // a source was emptied by other ones' refusals
 		}
-		if s.givesUp(ctx, failure) {
+		if s.givesUp(deadline, failure) {
 			return failure
 		}
 		select {
@@ -322,17 +329,20 @@ func (s *scan) fill(ctx context.Context) error {
 		case <-s.client.closed:
 			return errClosed
 		case <-ctx.Done():
-			e := contextError(ctx)
-			e.Message += "; the listing stopped because of: " + failure.Error()
-			return e
+			return stoppedBy(contextError(ctx), failure)
+		case <-expired:
+			return stoppedBy(errTimeout, failure)
 		}
 	}
 }
 
+func stoppedBy(end, failure *kverr.Error) error {
+	return kverr.New(end.Code, end.Message+"; the listing stopped because of: "+failure.Error())
+}
+
 // givesUp reports whether the caller gets a node's refusal now, and not a timeout later. A listing that no node has
 // served yet waits less, so that those in progress can end.
-func (s *scan) givesUp(ctx context.Context, failure *kverr.Error) bool {
-	deadline, _ := ctx.Deadline()
+func (s *scan) givesUp(deadline time.Time, failure *kverr.Error) bool {
 	longestPause := time.Until(deadline)
 	if s.last == nil && len(s.loose) == len(s.client.cachedRing.Table().Partitions) {
 		longestPause /= 8
@@ -347,7 +357,7 @@ func (s *scan) place() (failure *kverr.Error) {
 	if len(s.loose) == len(t.Partitions) {
 		all := s.client.routesOfAll(t)
 		routes = all.routes
-		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil {
+		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil && all.queue.patience <= s.timeout {
 			s.queue = &all.queue
 		}
 	} else {
@@ -371,6 +381,9 @@ func (s *scan) place() (failure *kverr.Error) {
 // read asks all hungry sources at the same time. The partitions that fail become loose.
 func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 	hungry := s.hungry()
+	if progress.IsJob(ctx) {
+		defer observeSources(ctx, hungry)()
+	}
 	parts, alone := s.askShared(ctx, hungry)
 	var reads sync.WaitGroup
 	for n, i := range alone {
@@ -520,7 +533,7 @@ func (s *scan) listing(last []byte, limit int) *kringv1.ScanRequest_Listing {
 
 // request sends a listing to a source's node, in a request of its own.
 func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequest_Listing) scanPart {
-	patience := s.client.scanPatience()
+	patience := s.nodeTimeout()
 	if deadline, ok := ctx.Deadline(); s.counts && ok {
 		patience = time.Until(deadline)
 	}
@@ -540,6 +553,8 @@ func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequ
 
 // scanPatience returns how long a listing waits for one node. A node that hangs must leave time to ask the one that takes over.
 func (c *Client) scanPatience() time.Duration { return c.cfg.Timeout / 2 }
+
+func (s *scan) nodeTimeout() time.Duration { return min(s.client.scanPatience(), s.timeout) }
 
 func scanError(n *node, err error) *kverr.Error {
 	if status.Code(err) == codes.Unimplemented {

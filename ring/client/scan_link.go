@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/flow/trickle"
+	"github.com/kringdb/kring/internal/progress"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -33,6 +35,7 @@ func (n *node) scan(ctx context.Context, req *kringv1.ScanRequest) (resp *kringv
 	if !req.Count && !req.Positions && mayBeBulk(req.Values, req.Limit) ||
 		slices.ContainsFunc(req.Listings, func(l *kringv1.ScanRequest_Listing) bool { return mayBeBulk(l.Values, l.Limit) }) {
 		conn = n.bulk
+		defer conn.keepOpen(ctx, func() {})()
 	}
 	err := conn.meter.Call(ctx, time.Duration(req.TimeoutMillis)*time.Millisecond, func(ctx context.Context) (err error) {
 		resp, err = kringv1.NewDataServiceClient(conn).Scan(ctx, req)
@@ -56,4 +59,13 @@ func (n *node) scanInTurn(ctx context.Context, req *kringv1.ScanRequest, last in
 		return resp.SizeVT()
 	})
 	return resp, cmp.Or(refusal, err)
+}
+
+// observeSources reports progress while data arrives from the nodes of some sources. The caller must call stop.
+func observeSources(ctx context.Context, sources []*scanSource) (stop func()) {
+	var received []*atomic.Uint64
+	for _, src := range sources {
+		received = append(received, &src.node.conn.meter.Received, &src.node.bulk.meter.Received)
+	}
+	return progress.Observe(ctx, received...)
 }

@@ -2,10 +2,14 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/progress"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 // A gateway's listings share a budget for the answers of nodes. The less of it is free, the smaller are the answers
@@ -78,9 +82,15 @@ func (s *scan) withValue(ctx context.Context, item *kringv1.ScanResponse_Item) (
 	if !admission.Expect(ctx, int(item.GetValueBytes())) {
 		return nil, errNoRoom
 	}
-	v, err := s.client.Get(ctx, item.GetKey())
+	v, err := s.client.Get(progress.AsJob(ctx), item.GetKey())
 	if err != nil {
-		return nil, err
+		e := *kverr.As(err)
+		e.Message = fmt.Sprintf("reading the value of %.100q (%s): %s",
+			item.GetKey(), wording.Size(item.GetValueBytes()), e.Message)
+		if e.Code != kverr.NotFound { // A watch names this partition in its stall.
+			s.loose = append(s.loose, v.Partition)
+		}
+		return nil, &e
 	}
 	return &kringv1.ScanResponse_Item{
 		Key: item.GetKey(), Version: v.Version, ValueBytes: v.Size, Value: v.Value, Attributes: fromAttributes(&v.Attributes),

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/flow/trickle"
 )
 
 // silentAfter is how long a stream may wait for answers without getting any before its node gets a health check. The
@@ -90,4 +91,31 @@ func signOfLife(ctx context.Context, conn grpc.ClientConnInterface) error {
 		return err
 	}
 	return nil
+}
+
+// keepOpenInterval is well below the time after which a node pings a silent client.
+const keepOpenInterval = 4 * time.Second
+
+// keepOpen sends health checks while c receives a long message, and calls receiving before each. Otherwise the node
+// would close the connection, because its ping waits behind that message. The caller must call stop.
+func (c connection) keepOpen(ctx context.Context, receiving func()) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	received := c.meter.Received.Load()
+	timer := time.AfterFunc(keepOpenInterval, func() {
+		for ctx.Err() == nil {
+			interval, end := context.WithTimeout(ctx, keepOpenInterval)
+			before := received
+			received = c.meter.Received.Load()
+			if trickle.Exceeded(received-before, keepOpenInterval) {
+				receiving()
+				_ = signOfLife(interval, c) // Only the request matters, and its answer may be late.
+			}
+			<-interval.Done()
+			end()
+		}
+	})
+	return func() {
+		timer.Stop()
+		cancel()
+	}
 }

@@ -28,6 +28,7 @@ type waiter struct {
 	requestID [16]byte // memory for request.RequestId of a mutation
 	deadline  time.Time
 	ownTime   bool          // the caller's context has no deadline, so the stream ends the request at this one (expire.go)
+	ofJob     bool          // it is a read of a long job, whose timeout runs only while no data arrives
 	bytes     int           // of key, value and idempotency key, or of the parts of a transaction
 	reserved  bool          // the request belongs to a call with a reservation
 	progress  near.Progress // of a near read; otherwise zero
@@ -54,7 +55,7 @@ func putWaiter(w *waiter) {
 	w.request.Key, w.request.Value, w.request.RequestId = nil, nil, nil
 	w.request.Attributes, w.request.Condition = nil, nil
 	w.request.IdempotencyKey, w.request.IdempotencyHash, w.request.Parts = nil, nil, nil
-	w.reserved = false
+	w.reserved, w.ofJob = false, false
 	w.clear()
 	waiters.Put(w)
 }

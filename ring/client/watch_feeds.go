@@ -219,6 +219,7 @@ func (fs *feeds) exchange(ctx context.Context, n *node, f *feed) error {
 	defer cancel()
 	silence := n.feeds.meter.Watch(feedSilence, cancel)
 	defer silence.Stop()
+	defer n.feeds.keepOpen(ctx, silence.Reset)() // All bytes are those of this feed, so a change may take any time.
 	stream, err := kringv1.NewFeedServiceClient(n.feeds).Feed(ctx)
 	if err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kringdb/kring/internal/admission"
@@ -56,6 +57,8 @@ func (w *watchRun) now(ctx context.Context, without func() []ring.PartitionID) (
 	feeds := w.client.feeds
 	called := feeds.asked.Load()
 	err = w.scan(ctx, func(ctx context.Context, s *scan) error {
+		ctx, cancel := context.WithTimeout(ctx, s.timeout) // The answers are small.
+		defer cancel()
 		skipped := without()
 		shared := w.scope.count > 1 && len(skipped) == 0
 		if p := feeds.present.Load(); shared && p != nil && p.asked > called {
@@ -92,7 +95,7 @@ func (w *watchRun) scan(ctx context.Context, use func(context.Context, *scan) er
 			backoff.Pause(ctx, time.Second)
 		case code == kverr.Busy:
 			backoff.Pause(ctx, max(kverr.As(err).RetryAfter, time.Second))
-		case code != kverr.Deadline:
+		case code != kverr.Deadline && !errors.Is(err, context.DeadlineExceeded):
 			return err
 		}
 		if time.Since(began) < stallAfter*time.Second {
@@ -123,13 +126,14 @@ func (w *watchRun) scanOnce(ctx context.Context, timeout time.Duration, use func
 			<-waiting.Done()
 			return feeds.scanStall.Load(), contextError(waiting)
 		}
-		defer turn.Leave()
+		leave := sync.OnceFunc(turn.Leave)
+		defer leave()
+		defer time.AfterFunc(timeout, leave).Stop() // A long transfer must not keep other watches from beginning.
 		defer func() { feeds.scanStall.Store(stall) }()
 	}
-	attempt, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	s := newScan(w.client, &Range{Prefix: []byte(w.filter.Key), Start: w.start, End: w.end, Values: w.filter.Values})
-	if err = use(attempt, s); err == nil || len(s.loose) == 0 || ctx.Err() != nil {
+	s.timeout = timeout
+	if err = use(ctx, s); err == nil || len(s.loose) == 0 || ctx.Err() != nil {
 		return nil, err
 	}
 	t := w.client.cachedRing.Table()

@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/internal/wire"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
@@ -222,10 +223,12 @@ func (b *Backups) retry(ctx context.Context, attempt func(context.Context, *Clie
 	for attempts, left := 1, 0; ; attempts++ {
 		turn, bases, token := b.turn.Load(), b.client.bases, *b.token.Load()
 		gateway := &Client{bases: []*url.URL{bases[turn%uint64(len(bases))]}, http: b.client.http, token: token}
-		limited, cancel := context.WithTimeout(ctx, b.timeout/2)
+		began := time.Now()
+		limited, cancel := progress.WithTimeout(ctx, b.timeout/2)
 		hangs, err := gateway.unlessHung(limited, patience, attempt)
 		cancel()
-		if hangs { // the network or this machine may be slow instead
+		end = end.Add(max(time.Since(began)-b.timeout/2, 0)) // An attempt takes longer only while its data moves.
+		if hangs {                                           // the network or this machine may be slow instead
 			left++
 			if left%len(bases) == 0 {
 				patience *= 2

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/progress"
 )
 
 // With the second between two cuts of a continuous backup, these stay below the 3 s that count as a gap.
@@ -21,14 +23,16 @@ const (
 // also end the calls that wait for a slow cluster, and so keep them from ever succeeding.
 func (c *Client) unlessHung(ctx context.Context, patience time.Duration, call func(context.Context, *Client) error) (hangs bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
+	var advanced atomic.Bool // A probe may be late because the call's own data fills the link.
 	var probing sync.WaitGroup
 	probing.Go(func() {
 		for !hangs && backoff.Pause(ctx, probeEvery) {
-			hangs = c.silentFor(ctx, patience)
+			advanced.Store(false)
+			hangs = c.silentFor(ctx, patience) && !advanced.Load()
 		}
 		cancel()
 	})
-	err = call(ctx, c)
+	err = call(progress.WithListener(ctx, func() { advanced.Store(true) }), c)
 	cancel()
 	probing.Wait()
 	if err == nil || !hangs {

@@ -3,6 +3,7 @@ package rest
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -80,14 +81,19 @@ func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byt
 	if len(prefix) == 0 {
 		query.Del("prefix_base64")
 	}
+	var reason error // It says why the export has not advanced since its last line.
 	for {
 		last, sure, err := c.exportOnce(ctx, query, take)
 		if err == nil && (sure || last == nil) {
 			return nil
 		}
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
+		if last != nil {
+			reason = nil
 		}
+		if ctx.Err() != nil {
+			return interruptedAfter(ctx, reason)
+		}
+		reason = err
 		var refused *takeError
 		if errors.As(err, &refused) {
 			return refused.error
@@ -96,6 +102,9 @@ func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byt
 			next, kerr := keyAfter(last)
 			if kerr != nil {
 				return kerr
+			}
+			if err == nil && Base64(next) == query.Get("start_base64") {
+				return errors.New("the export does not advance, because its answers end early: check any proxy before the gateway")
 			}
 			query.Set("start_base64", Base64(next))
 		}
@@ -108,9 +117,18 @@ func (c *Client) Export(ctx context.Context, prefix []byte, take func(line []byt
 			continue
 		}
 		if answered && !p.Retryable || !again() {
-			return err
+			return interruptedAfter(ctx, err)
 		}
 	}
+}
+
+// interruptedAfter combines the cause of the end of ctx with the error of the last attempt. One of them may be nil.
+func interruptedAfter(ctx context.Context, last error) error {
+	cause := context.Cause(ctx)
+	if cause == nil || last == nil {
+		return cmp.Or(cause, last)
+	}
+	return fmt.Errorf("%w; the last attempt: %w", cause, last)
 }
 
 // takeError is an error of the caller's function.
@@ -134,6 +152,9 @@ func (c *Client) exportOnce(ctx context.Context, query url.Values, take func([]b
 		}
 		if err != nil { // also in the middle of a line
 			return last, false, err
+		}
+		if len(line) == 1 { // The gateway is receiving data.
+			continue
 		}
 		var end struct {
 			Complete  bool   `json:"complete"`

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/progress"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -51,7 +52,7 @@ func (b *Backups) ApplyChanges(ctx context.Context, req *kringv1.ApplyChangesReq
 func (b *Backups) once(ctx context.Context, do attempt) error {
 	turn, bases := b.turn.Load(), b.client.bases
 	gateway := &Client{bases: bases[turn%uint64(len(bases)):][:1], http: b.client.http, token: *b.token.Load()}
-	ctx, cancel := context.WithTimeout(ctx, b.timeout/2)
+	ctx, cancel := progress.WithTimeout(ctx, b.timeout/2)
 	defer cancel()
 	_, err := gateway.unlessHung(ctx, firstPatience, do)
 	if err != nil {

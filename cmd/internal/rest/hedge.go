@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"net/url"
 	"time"
+
+	"github.com/kringdb/kring/internal/progress"
 )
 
 // hedgeAfter is how long a read waits for a gateway before it asks the next one too. The first one continues, because
@@ -91,7 +93,7 @@ func (a *attempts) stop() {
 
 // timeLeft returns the time until the deadline of ctx, or an hour if it has none.
 func timeLeft(ctx context.Context) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
+	if deadline, ok := progress.Deadline(ctx); ok {
 		return time.Until(deadline)
 	}
 	return time.Hour

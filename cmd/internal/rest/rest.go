@@ -16,6 +16,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"net/textproto"
 	"net/url"
 	"os"
 	"strconv"
@@ -25,6 +26,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/parse"
+	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/internal/system"
 )
 
@@ -241,14 +243,17 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 		body = bytes.NewReader(r.Body)
 	}
 	var got atomic.Bool
-	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { got.Store(true) }})
+	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{
+		GotConn:        func(httptrace.GotConnInfo) { got.Store(true) },
+		Got1xxResponse: func(int, textproto.MIMEHeader) error { progress.Report(ctx); return nil },
+	})
 	request, err := http.NewRequestWithContext(traced, r.Method, target, body)
 	if err != nil {
 		return nil, false, err
 	}
 	maps.Copy(request.Header, r.Header)
 	c.authorize(request, base.User)
-	if deadline, ok := ctx.Deadline(); ok {
+	if deadline, ok := progress.Deadline(ctx); ok {
 		// The gateway gets less time than the caller has, so that its own answer arrives before the caller gives up.
 		left := time.Until(deadline)
 		if r.shared {
@@ -257,7 +262,16 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 		wait := max(left-min(timeoutMargin, left/4), time.Millisecond)
 		request.Header.Set("Request-Timeout", strconv.FormatFloat(wait.Seconds(), 'f', 3, 64))
 	}
+	if progress.IsJob(ctx) {
+		request.Header.Set(progress.Header, "true")
+		if len(r.Body) > 0 {
+			request.Body = progress.Body(ctx, request.Body)
+		}
+	}
 	response, err = c.http.Do(request)
+	if err == nil && response.StatusCode == http.StatusOK {
+		response.Body = progress.Body(ctx, response.Body)
+	}
 	return response, got.Load(), err
 }
 

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -97,6 +98,7 @@ func (c *Client) watchOnce(ctx context.Context, w *watch) error {
 	defer cancel()
 	silence := time.AfterFunc(streamSilence, cancel)
 	defer silence.Stop()
+	ctx = progress.WithListener(ctx, func() { silence.Reset(streamSilence) })
 	response, err := c.Do(ctx, Request{ // a position may be too long for a URL
 		Method: http.MethodPost, Path: api.WatchKeysPath, Body: []byte(w.query.Encode()),
 		Header: http.Header{"Accept": {"application/x-ndjson"}, "Content-Type": {"application/x-www-form-urlencoded"}},

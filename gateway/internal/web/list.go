@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -38,6 +37,9 @@ const (
 	listPatience  = 10 * time.Minute // the same for a listing, whose reader may store the keys or be a person
 	ndjson        = "application/x-ndjson"
 )
+
+// keepAliveInterval is the least time between two empty lines of a stream that waits for data in transfer.
+const keepAliveInterval = 500 * time.Millisecond
 
 // listing is one request for keys.
 type listing struct {
@@ -268,40 +270,21 @@ type listStream struct {
 	keys     uint64
 	last     []byte
 
-	waiting  sync.Mutex // the pages of a collection arrive concurrently
-	noMemory error
+	// Its lock also guards noMemory, because the pages of a collection arrive concurrently.
+	keepAlive exchange.KeepAlive
+	noMemory  error
 }
 
 // streamKeys sends all keys. A line that has error ends a stream that could not be completed.
 func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
 	x.Memory.Caller = x.Caller
 	s := &listStream{exchange: x, listing: l, text: jsonout.Text{Inline: streamWrites}}
-	longest := int(2 * srv.core.Limits.MaxValueBytes)
 	ctx, cancel := srv.untilStop(x.Context())
 	defer cancel()
-	metered := admission.WithMeter(ctx, func(bytes int) bool { return s.awaitMemory(ctx, bytes) })
-	for item, err := range srv.keys.Export(metered, l.Range) {
-		if err != nil || ctx.Err() != nil {
-			return s.fail(kverr.As(cmp.Or(context.Cause(ctx), s.noMemory, err)))
-		}
-		appendKey(&s.text, &item, l.Values, longest)
-		x.Memory.Set(max(s.text.Held()-streamWrites, 0)) // a connection has memory for one write
-		if item.Attributes.ContentType != tree.PartType {
-			s.last = item.Key
-			s.keys++
-		}
-		if l.Limit > 0 && s.keys == uint64(l.Limit) {
-			break
-		}
-		if s.text.Held() < streamWrites {
-			continue
-		}
-		if _, err := x.Rights(); err != nil {
-			return s.fail(kverr.As(err)) // the token was revoked
-		}
-		if err := s.flush(); err != nil {
-			return s.abort()
-		}
+	if err := s.addAll(ctx, srv); errors.Is(err, errClientLeft) {
+		return s.abort()
+	} else if err != nil {
+		return s.fail(kverr.As(cmp.Or(context.Cause(ctx), s.noMemory, err)))
 	}
 	if l.summary {
 		s.text.JSON = append(s.text.JSON, encodeLine(api.KeyTotal{Complete: true, Keys: s.keys})...)
@@ -312,10 +295,60 @@ func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
 	return nil
 }
 
+// addAll adds the keys up to the end of the range, or up to the request's limit.
+func (s *listStream) addAll(ctx context.Context, srv *Server) error {
+	job := s.keepAlive.OnProgress(ctx, keepAliveInterval, s.sendKeepAlive)
+	defer s.keepAlive.Stop()
+	job = admission.WithMeter(job, func(bytes int) bool { return s.awaitMemory(ctx, bytes) })
+	for item, err := range srv.keys.Export(job, s.listing.Range) {
+		if err = cmp.Or(err, ctx.Err()); err == nil {
+			err = s.add(&item, int(2*srv.core.Limits.MaxValueBytes))
+		}
+		if limit := s.listing.Limit; err != nil || limit > 0 && s.keys == uint64(limit) {
+			return err
+		}
+	}
+	return nil
+}
+
+// add encodes a line, and sends the lines once they fill a write.
+func (s *listStream) add(item *client.Item, longest int) error {
+	s.keepAlive.Lock()
+	defer s.keepAlive.Unlock()
+	appendKey(&s.text, item, s.listing.Values, longest)
+	s.exchange.Memory.Set(max(s.text.Held()-streamWrites, 0)) // a connection has memory for one write
+	if item.Attributes.ContentType != tree.PartType {
+		s.last = item.Key
+		s.keys++
+	}
+	if s.text.Held() < streamWrites {
+		return nil
+	}
+	if _, err := s.exchange.Rights(); err != nil {
+		return err // the token was revoked
+	}
+	if s.flush() != nil {
+		return errClientLeft
+	}
+	return nil
+}
+
+// sendKeepAlive sends an empty line to a client that has asked for progress.
+func (s *listStream) sendKeepAlive() {
+	x := s.exchange
+	if !x.WantsProgress() {
+		return
+	}
+	if x.Status == 0 {
+		x.BeginStream(ndjson)
+	}
+	_ = x.FlushWithin(listPatience, []byte("\n")) // The next write returns the same error.
+}
+
 // awaitMemory is the meter of a stream, which cannot start again and therefore waits where it is.
 func (s *listStream) awaitMemory(ctx context.Context, bytes int) bool {
-	s.waiting.Lock()
-	defer s.waiting.Unlock()
+	s.keepAlive.Lock()
+	defer s.keepAlive.Unlock()
 	switch x := s.exchange; {
 	case s.noMemory != nil:
 	case x.Status == 0:

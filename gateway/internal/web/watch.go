@@ -20,6 +20,9 @@ import (
 const (
 	defaultMaxWatchers = 65536
 	maxWatchBody       = 1 << 20 // of a POST: the position of the largest cluster fits
+
+	// While the gateway receives a value for a watch, its client gets an empty line this often.
+	watchKeepAliveInterval = 15 * time.Second
 )
 
 // watchers has all watchers of a gateway.
@@ -48,6 +51,9 @@ type watcher struct {
 	memory  core.Charge // of the value that it reads
 	stop    context.CancelFunc
 	out     *watchOutput // nil until the header is sent; set with watchers.mu held
+
+	keepAlive exchange.KeepAlive
+	streaming bool // The first batch is sent. The lock of keepAlive guards it.
 }
 
 // watchKeys serves /v1/watch. It sends the header with the first batch, so that every change after the header arrives.
@@ -75,6 +81,7 @@ func (srv *Server) watchKeys(x *exchange.Exchange, r *http.Request) error {
 	}
 	defer context.AfterFunc(r.Context(), w.stop)()
 	began, opened := make(chan error), make(chan struct{})
+	ctx = w.keepAlive.OnProgress(ctx, watchKeepAliveInterval, w.sendKeepAlive)
 	go w.run(srv.keys.WatchBatches(ctx, keys, options), began, opened)
 	if err := <-began; err != nil {
 		return err
@@ -176,7 +183,14 @@ func (w *watcher) run(batches iter.Seq2[[]*client.Change, error], began chan<- e
 			break
 		}
 	}
+	w.keepAlive.Stop()
 	w.out.close()
+}
+
+func (w *watcher) sendKeepAlive() {
+	if w.streaming && w.write([]byte("\n")) != nil {
+		w.stop()
+	}
 }
 
 // untilStall returns an error if the batch has a stall that ends the watch, and the changes before it. A watch continues
@@ -195,6 +209,9 @@ var watchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // send writes a batch, and then the error that ends the watch.
 func (w *watcher) send(first bool, batch []*client.Change, failure error) error {
+	w.keepAlive.Lock()
+	defer w.keepAlive.Unlock()
+	w.streaming = true
 	buffer := watchBuffers.Get().(*[]byte)
 	text := (*buffer)[:0]
 	defer func() {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/progress"
 )
 
 // transient marks an error after which a retry may succeed.
@@ -59,24 +60,27 @@ const (
 	maxConflicts             = 5 // retries after which a conflict counts as a refusal
 )
 
-// within runs each attempt in a goroutine, because nothing interrupts a call to a file system that hangs.
+// within runs each attempt in a goroutine, because nothing interrupts a call to a file system that hangs. The timeout
+// ends the retries, but no attempt whose data is moving.
 func within[T any](parent context.Context, p patient, what string, attempt func(context.Context) (T, error)) (none T, _ error) {
 	ctx, cancel := context.WithTimeout(parent, p.timeout)
 	defer cancel()
+	moving, stop := progress.WithTimeout(parent, p.timeout)
+	defer stop()
 	type result struct {
 		value T
 		err   error
 	}
 	conflicts := 0
 	last := errors.New("the target is too slow, or does not answer")
-	for wait := (backoff.Backoff{Base: firstPause, Max: longestPause}); ctx.Err() == nil; backoff.Pause(ctx, wait.Next()) {
+	for wait := (backoff.Backoff{Base: firstPause, Max: longestPause}); ctx.Err() == nil && moving.Err() == nil; backoff.Pause(ctx, wait.Next()) {
 		done := make(chan result, 1)
 		go func() {
-			value, err := attempt(ctx)
+			value, err := attempt(moving)
 			done <- result{value, err}
 		}()
 		select {
-		case <-ctx.Done():
+		case <-moving.Done():
 		case r := <-done:
 			if errors.Is(r.err, ErrRefused) {
 				conflicts++
@@ -84,7 +88,7 @@ func within[T any](parent context.Context, p patient, what string, attempt func(
 			switch {
 			case r.err == nil:
 				return r.value, nil
-			case ctx.Err() != nil:
+			case moving.Err() != nil:
 			case !errors.As(r.err, new(transient)), conflicts > maxConflicts:
 				return none, fmt.Errorf("cannot %s %s: %w", what, p, r.err)
 			default:

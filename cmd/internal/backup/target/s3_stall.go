@@ -5,7 +5,10 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"sync/atomic"
 	"time"
+
+	"github.com/kringdb/kring/internal/progress"
 )
 
 // stallShare is the part of the timeout after which a request without progress is repeated.
@@ -26,8 +29,14 @@ func (g stallGuard) RoundTrip(request *http.Request) (*http.Response, error) {
 		g.transport.CloseIdleConnections() // they have probably been dropped too
 		cancel(errStalled)
 	})
-	moved := func() { timer.Reset(g.limit) }
+	var bytes atomic.Uint64
+	stop := progress.Observe(ctx, &bytes)
+	moved := func(n int) {
+		bytes.Add(uint64(n))
+		timer.Reset(g.limit)
+	}
 	end := func() {
+		stop()
 		timer.Stop()
 		cancel(nil)
 	}
@@ -40,21 +49,22 @@ func (g stallGuard) RoundTrip(request *http.Request) (*http.Response, error) {
 		end()
 		return nil, err
 	}
-	moved()
+	moved(0)
 	response.Body = watchedBody{response.Body, moved, end}
 	return response, nil
 }
 
 // watchedBody reports each read, and its end.
 type watchedBody struct {
-	body          io.ReadCloser
-	moved, closed func()
+	body   io.ReadCloser
+	moved  func(bytes int)
+	closed func()
 }
 
 func (b watchedBody) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	if n > 0 {
-		b.moved()
+		b.moved(n)
 	}
 	return n, err
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/cli"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/progress"
 )
 
 const exportHelp = `Write all keys that begin with PREFIX, or all keys, with their values: one JSON object on each line, in byte order. kring
@@ -69,9 +70,9 @@ func export(ctx context.Context, c *rest.Client, timeout time.Duration, prefix [
 		silence.Reset(timeout)
 		return n, err
 	}), 256<<10)
-	err := c.Export(ctx, prefix, func(line []byte) error {
+	job := progress.WithListener(ctx, func() { silence.Reset(timeout) })
+	err := c.Export(job, prefix, func(line []byte) error {
 		retries.Worked()
-		silence.Reset(timeout)
 		keys := uint64(1)
 		if rest.IsEarlyPart(line) {
 			keys = 0
@@ -80,9 +81,6 @@ func export(ctx context.Context, c *rest.Client, timeout time.Duration, prefix [
 		_, err := out.Write(line)
 		return err
 	}, func() bool { return retries.Again(ctx) })
-	if err != nil && context.Cause(ctx) != nil {
-		err = context.Cause(ctx)
-	}
 	return cmp.Or(err, out.Flush())
 }
 

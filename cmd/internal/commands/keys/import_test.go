@@ -184,7 +184,7 @@ func TestImportDryRun(t *testing.T) {
 func TestExportFiles(t *testing.T) {
 	const line = `{"key":"a","version":1,"bytes":1,"value":"1"}` + "\n"
 	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
-		_, err := io.WriteString(w, line)
+		_, err := io.WriteString(w, line+`{"complete":true,"keys":1}`+"\n")
 		require.NoError(t, err)
 	})
 	dir := t.TempDir()
@@ -234,7 +234,7 @@ func (s *slowReader) Write(p []byte) (int, error) {
 func TestExportWaitsForItsReader(t *testing.T) {
 	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		line := `{"key":"a","value":"` + strings.Repeat("x", 1000) + `"}` + "\n"
-		_, err := io.WriteString(w, strings.Repeat(line, 400))
+		_, err := io.WriteString(w, strings.Repeat(line, 400)+`{"complete":true,"keys":400}`+"\n")
 		require.NoError(t, err)
 	})
 	pause := make(chan time.Time)

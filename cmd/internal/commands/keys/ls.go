@@ -19,6 +19,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/jsontext"
+	"github.com/kringdb/kring/internal/progress"
 )
 
 const lsHelp = `List keys in byte order, one on each line: those that begin with PREFIX, or all. Each key appears once, also while
@@ -105,7 +106,6 @@ func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query 
 	out := bufio.NewWriter(w)
 	defer func() { err = cmp.Or(err, out.Flush()) }()
 	query.Set("reverse", strconv.FormatBool(f.reverse))
-	query.Set("timeout", f.Timeout.String())
 	terminal := cli.IsTerminal(w)
 	for f.limit == 0 || n < f.limit {
 		page := uint64(lsPage)
@@ -136,7 +136,7 @@ func (f *lsFlags) print(ctx context.Context, w io.Writer, c *rest.Client, query 
 }
 
 func (f *lsFlags) page(ctx context.Context, c *rest.Client, query url.Values) (*api.Keys, error) {
-	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
+	ctx, cancel := progress.WithTimeout(ctx, f.Timeout)
 	defer cancel()
 	return rest.Get[api.Keys](ctx, c, api.KeysPath, query)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/records"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/progress"
 )
 
 // sending stores the records of one chunk. It repeats those that fail for a time, so that the records of one key still take
@@ -45,7 +46,7 @@ func (s *sending) send(ctx context.Context) error {
 		for _, i := range left {
 			lines = append(lines, s.all[i].Text...)
 		}
-		call, cancel := context.WithTimeout(ctx, s.timeout)
+		call, cancel := progress.WithTimeout(ctx, s.timeout)
 		failures, err := s.client.BatchFailures(call, lines)
 		cancel()
 		var p *rest.Problem

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
@@ -55,7 +56,7 @@ func (s *Source) connect(ctx context.Context, address string, database int) *con
 			if err != nil {
 				return nil, err
 			}
-			return &limited{socket, c}, nil
+			return &limited{socket, c, s.Timeout}, nil
 		},
 		OnConnect: c.checkProcess,
 	})
@@ -100,7 +101,8 @@ func (c *conn) checkProcess(ctx context.Context, opened *redis.Conn) error {
 // limited fails when the answers to a pipeline exceed the limit. Only an estimate says how large they will be.
 type limited struct {
 	net.Conn
-	of *conn
+	of      *conn
+	timeout time.Duration // It restarts when data arrives, because the library has one deadline for a whole pipeline.
 }
 
 // Read implements io.Reader.
@@ -111,6 +113,9 @@ func (l *limited) Read(p []byte) (int, error) {
 	}
 	n, err := l.Conn.Read(p[:min(len(p), most)])
 	l.of.received += n
+	if err == nil && l.timeout > 0 {
+		err = l.SetReadDeadline(time.Now().Add(l.timeout))
+	}
 	return n, err
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/internal/knob"
+	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/internal/wallclock"
 	"github.com/kringdb/kring/proto/kverr"
@@ -94,7 +95,7 @@ func (s *Sweeper) removeInSteps(ctx context.Context, item *client.Item, removePa
 
 // removeSubtree deletes a page after the pages below it. So a later sweeper can continue.
 func (s *Sweeper) removeSubtree(ctx context.Context, name tree.Name, number uint64) error {
-	page, err := s.cluster.Get(ctx, []byte(name.PageKey(number)))
+	page, err := s.cluster.Get(progress.AsJob(ctx), []byte(name.PageKey(number)))
 	if kverr.CodeOf(err) == kverr.NotFound {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/collections"
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/web/exchange"
+	"github.com/kringdb/kring/internal/progress"
 	"github.com/kringdb/kring/internal/traffic"
 	"github.com/kringdb/kring/internal/wire"
 	"github.com/kringdb/kring/proto/codec"
@@ -161,13 +163,42 @@ func backupRoute[T any, Request interface {
 		if restore, ok := any(req).(*kringv1.RestoreKeysRequest); ok {
 			noteRestore(x, restore)
 		}
-		return a.within(backupTimeout, func(ctx context.Context, x *exchange.Exchange, _ exchange.Query) error {
-			resp, err := call(ctx, h, req)
-			if err != nil {
-				return err
-			}
-			return sendMessage(x, resp)
-		})(x, r)
+		_, timeout, err := x.TimedQuery("timeout")
+		if err != nil {
+			return err
+		}
+		ctx, end := withBackupTimeout(a.forwarding(r), x, cmp.Or(timeout, backupTimeout))
+		defer end()
+		resp, err := call(ctx, h, req)
+		end()
+		if err != nil {
+			return err
+		}
+		return sendMessage(x, resp)
+	}
+}
+
+// withBackupTimeout returns the context of a call. A read of data may outlast its timeout while the data arrives, if the
+// client accepts the status 102 as a report of progress. Some proxies mishandle that status, so the gateway sends it only
+// when most of the timeout has passed. The caller must call end before it answers.
+func withBackupTimeout(ctx context.Context, x *exchange.Exchange, timeout time.Duration) (_ context.Context, end func()) {
+	path := x.Request.URL.Path
+	readsData := path == api.BackupPagePath || path == api.BackupLogsPath
+	if !readsData || !x.WantsProgress() || !x.Request.ProtoAtLeast(1, 1) {
+		return context.WithTimeout(ctx, timeout)
+	}
+	var keepAlive exchange.KeepAlive
+	ctx = keepAlive.OnProgress(ctx, timeout*2/3, func() {
+		if http.NewResponseController(x.ResponseWriter).SetWriteDeadline(time.Now().Add(progress.MaxDuration)) == nil {
+			x.ResponseWriter.WriteHeader(http.StatusProcessing)
+		}
+	})
+	ctx, cancel := context.WithTimeout(ctx, progress.MaxDuration)
+	ctx, stop := progress.WithTimeout(ctx, timeout)
+	return ctx, func() {
+		stop()
+		cancel()
+		keepAlive.Stop()
 	}
 }
 
