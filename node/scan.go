@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/node/internal/cold"
 	"github.com/kringdb/kring/node/internal/feed"
+	"github.com/kringdb/kring/node/internal/listing"
 	"github.com/kringdb/kring/node/internal/wire"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
@@ -21,9 +22,9 @@ import (
 )
 
 const (
-	maxScanKeys  = 8192    // in an answer
-	scanBytes    = 4 << 20 // of keys and values in an answer
-	maxListings  = 256     // that share a request
+	maxScanKeys  = listing.MaxKeys  // in an answer
+	scanBytes    = listing.MaxBytes // of keys and values in an answer
+	maxListings  = 256              // that share a request
 	scanPatience = 5 * time.Second
 )
 
@@ -97,7 +98,7 @@ func readListing(ctx context.Context, n *Node, partitions []ring.PartitionID, re
 	} else {
 		r := rangeOf(ctx, req)
 		r.FirstHash, r.LastHash = req.GetFirstHash(), req.GetLastHash()
-		found, err = n.listings.Read(ctx, partitions, r)
+		found, err = n.listings.Continue(ctx, req.GetListingId(), partitions, r)
 	}
 	if ctx.Err() != nil {
 		return found, kverr.As(ctx.Err())
@@ -219,7 +220,7 @@ func rangeOf(ctx context.Context, req listingRequest) store.ScanRange {
 	}
 	r.Deadline, _ = ctx.Deadline()
 	if limit := req.GetMaxBytes(); limit > 0 {
-		r.Bytes = min(r.Bytes, int(limit))
+		r.Bytes, r.MaxValue = min(r.Bytes, int(limit)), int(limit)
 	}
 	if len(req.GetTo()) > 0 {
 		r.To = req.GetTo()

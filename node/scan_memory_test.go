@@ -43,3 +43,56 @@ func TestAListingReadsLargeValuesInTheirTurn(t *testing.T) {
 	require.ErrorContains(t, err, "no memory")
 	require.Zero(t, budget.Used())
 }
+
+func putEqualValues(t *testing.T, cl *client.Client, keys int, value []byte) {
+	ops := make([]client.Op, keys)
+	for i := range ops {
+		ops[i] = client.Op{Key: fmt.Appendf(nil, "k%04d", i), Value: value}
+	}
+	for _, r := range cl.Batch(t.Context(), ops) {
+		require.NoError(t, r.Err)
+	}
+}
+
+// A large page must take a slot even if a full budget makes each of its answers cheap.
+func TestALargePageWaitsForItsSlotWithoutMemory(t *testing.T) {
+	const keys = 1500
+	cl := newCluster(t, 3, anyKeys).client()
+	putEqualValues(t, cl, keys, make([]byte, 2000))
+	for _, size := range []int64{1, 4 << 20, 128 << 20} {
+		for limit, want := range map[int][]int64{3: nil, 10_001: {0}} {
+			var heldInWaits []int64
+			budget := admission.NewBudget(size)
+			ctx := admission.WithCostly(admission.WithReadAhead(t.Context(), budget), func() bool {
+				heldInWaits = append(heldInWaits, budget.Used())
+				return true
+			})
+			got, err := list(ctx, cl, client.Range{Values: true, Limit: limit})
+			require.NoError(t, err)
+			require.Len(t, got, min(limit, keys))
+			require.Equal(t, want, heldInWaits, "a budget of %d, a limit of %d", size, limit)
+			require.Zero(t, budget.Used())
+		}
+	}
+}
+
+// The values show which read of the stores has found them.
+func TestALongListingWithSmallAnswersReadsEachStoreOnce(t *testing.T) {
+	const keys = 900
+	cl := newCluster(t, 3, anyKeys).client()
+	putEqualValues(t, cl, keys, make([]byte, 1000))
+	ctx := admission.WithReadAhead(t.Context(), admission.NewBudget(1))
+	for _, size := range []int{1000, 1001} {
+		listed := 0
+		for item, err := range cl.Scan(ctx, client.Range{Values: true}) {
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprintf("k%04d", listed), string(item.Key))
+			require.EqualValues(t, size, item.Size)
+			listed++
+			if listed == keys/3 {
+				putEqualValues(t, cl, keys, make([]byte, size+1))
+			}
+		}
+		require.Equal(t, keys, listed)
+	}
+}

@@ -79,6 +79,9 @@ func WithCostly(ctx context.Context, wait func() bool) context.Context {
 	return context.WithValue(ctx, costlyKey{}, wait)
 }
 
+// QueuesCostly reports whether ctx comes from WithCostly.
+func QueuesCostly(ctx context.Context) bool { return ctx.Value(costlyKey{}) != nil }
+
 // AwaitCostly reports whether a costly listing may continue.
 func AwaitCostly(ctx context.Context) bool {
 	wait, ok := ctx.Value(costlyKey{}).(func() bool)

@@ -36,6 +36,8 @@ type ScanRange struct {
 	FirstHash, LastHash uint64
 	Keys                int // at most
 	Bytes               int // of keys and values, at most; but at least one key is returned
+	// MaxValue is the size above which Scan need not read a value. Such a value still counts for Bytes. 0: no limit.
+	MaxValue int
 	// If Done is closed, Scan soon returns context.Canceled. nil: never.
 	Done <-chan struct{}
 	// Pause is called between two pieces of work of about half a millisecond, and before a longer one. So a cheap Scan never calls it.
@@ -185,7 +187,10 @@ func (s *scan) collect() (out Scanned, err error) {
 		k := &src.keys[src.at]
 		size += len(k.Key) + len(k.Value.Value)
 		if s.Values && knob.Reached("scan.large-value", k.Size, scanLargest+1) {
-			large, size = append(large, largeValue{src, len(out.Keys)}), size+k.Size
+			size += k.Size
+			if s.MaxValue == 0 || k.Size <= s.MaxValue {
+				large = append(large, largeValue{src, len(out.Keys)})
+			}
 		}
 		out.Keys = append(out.Keys, *k)
 		if name := s.folders().Of(k.Key); name != nil {

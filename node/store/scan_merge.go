@@ -55,6 +55,7 @@ type scanSource struct {
 	nextStaged int            // the first one in rest
 	keys       []ScannedKey
 	at         int // in keys
+	expected   int // bytes of values that the next fill is likely to need; 0: any number
 	done       bool
 }
 
@@ -91,6 +92,10 @@ func (s *scan) begin() (read int, err error) {
 	s.chunk, s.share = share+min(share/4, 1<<20)+scanAtLeast, scanAllBytes/count
 	if s.disk.reads.Cold() { // a refill waits for the disk alone, so it must be rare
 		s.chunk += int(2 * math.Sqrt(float64(share)))
+	} else if s.Values { // The answer may end by its bytes long before it has all keys.
+		for i := range s.sources {
+			s.sources[i].expected = min(s.Bytes, scanAllBytes)*3/2/count + 1
+		}
 	}
 	if err := s.fillAll(); err != nil {
 		return 0, err
@@ -144,9 +149,12 @@ func (s *scan) advance() error {
 func (s *scan) fill(src *scanSource) error {
 	s.filling = s.filling[:0]
 	size, full, folder := 0, false, folderPass{folderScan: &s.folderScan}
+	values := 0
 	add := func(k *ScannedKey) {
 		s.filling, size = append(s.filling, *k), size+len(k.Key)+len(k.Value.Value)+entryOverhead
-		full = len(s.filling)+folder.omitted >= s.chunk || knob.Reached("scan.partition-bytes", size, s.share)
+		full = len(s.filling)+folder.omitted >= s.chunk || knob.Reached("scan.partition-bytes", size, s.share) ||
+			0 < src.expected && src.expected <= values
+		values += k.Size
 	}
 	visit := func(dataKey, record []byte) (bool, error) {
 		key := dataKey[dataKeyPrefixBytes:]
@@ -181,6 +189,7 @@ func (s *scan) fill(src *scanSource) error {
 			err = s.each(src, visit)
 		}
 	}
+	src.expected = min(2*src.expected, scanAllBytes) // A hash tag may give one partition all keys.
 	src.keys, src.at = append(src.keys[:0], s.filling...), 0
 	return err
 }

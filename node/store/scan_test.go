@@ -50,6 +50,33 @@ func TestScanMatchesAModel(t *testing.T) {
 	}
 }
 
+// Each pause stands for a fixed amount of seeks and of bytes read.
+func TestTheWorkOfAScanFollowsItsAnswer(t *testing.T) {
+	const partitions = 64
+	h := storetest.NewHandle(t, store.NewMemory(store.Options{}))
+	defer func() { require.NoError(t, h.Close()) }()
+	for i := range 30 * partitions {
+		key, value := fmt.Sprintf("%04d", i), string(make([]byte, 2000))
+		h.Write(ring.PartitionID(i%partitions), storetest.Put(uint64(i/partitions+1), 1, key, value))
+	}
+	h.Write(0, storetest.Put(31, 1, "large", string(make([]byte, 9000))))
+	require.NoError(t, h.Flush())
+	pauses := 0
+	in := store.ScanRange{Values: true, Keys: 8192, Bytes: 100_000, Pause: func() error { pauses++; return nil }}
+	found, err := h.Store.(store.Scanner).Scan(firstPartitions(partitions), in)
+	require.NoError(t, err)
+	require.Len(t, found.Keys, 50)
+	require.LessOrEqual(t, pauses, 1)
+
+	for maxValue, want := range map[int]int{0: 9000, 9000: 9000, 8999: 0} {
+		in.From, in.MaxValue = []byte("large"), maxValue
+		found, err = h.Store.(store.Scanner).Scan(firstPartitions(partitions), in)
+		require.NoError(t, err)
+		require.Len(t, found.Keys[0].Value.Value, want)
+		require.Equal(t, 9000, found.Keys[0].Size)
+	}
+}
+
 // checkScan lists a random range in pages, in a random direction.
 func checkScan(t *testing.T, s store.Scanner, r *rand.Rand, model map[string]string, partitions int) {
 	t.Helper()

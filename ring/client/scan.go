@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -81,6 +82,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 		if r.Limit == 0 || r.Limit > scanKeys {
 			defer s.readAhead(ctx)()
 		}
+		s.long = r.Limit == 0 || r.Limit > 2*scanKeys // A page would leave most of a node's buffer unread.
 		for n := 0; r.Limit == 0 || n < r.Limit; n++ {
 			item, err := s.next(ctx)
 			if err != nil {
@@ -134,6 +136,7 @@ type scan struct {
 	queue    *scanQueue // takes the next requests; nil: they go alone
 	frozen   uint64     // see Range.Frozen
 	keys     [][]byte
+	long     bool          // nodes may buffer keys for its next requests
 	counts   bool          // only count keys
 	count    atomic.Uint64 // of the partitions that have answered
 	applied  []uint64      // not nil: only read the last applied entry of each partition, or of the only one
@@ -153,6 +156,7 @@ type scan struct {
 type scanSource struct {
 	node       *node
 	partitions []*kringv1.ScanRequest_Partition // never modified
+	id         uint64                           // see ScanRequest.listing_id
 	asked      bool
 	items      []*kringv1.ScanResponse_Item
 	held       int           // of scan.memory, for items
@@ -373,9 +377,16 @@ func (s *scan) place() (failure *kverr.Error) {
 			}
 			continue
 		}
-		s.sources = append(s.sources, &scanSource{node: n, partitions: r.partitions})
+		s.sources = append(s.sources, &scanSource{node: n, partitions: r.partitions, id: s.newSourceID()})
 	}
 	return failure
+}
+
+func (s *scan) newSourceID() uint64 {
+	if !s.long {
+		return 0
+	}
+	return rand.Uint64()
 }
 
 // read asks all hungry sources at the same time. The partitions that fail become loose.
@@ -384,7 +395,15 @@ func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 	if progress.IsJob(ctx) {
 		defer observeSources(ctx, hungry)()
 	}
+	shared := s.queue != nil && !s.queue.older.Load()
 	parts, alone := s.askShared(ctx, hungry)
+	if shared && admission.QueuesCostly(ctx) && (len(alone) > 0 || s.cutShort(hungry, parts)) {
+		alone = append(alone, s.dropCharged(parts)...)
+		if !admission.AwaitCostly(ctx) {
+			return kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
+		}
+		s.memory.share = pageRoomShare
+	}
 	var reads sync.WaitGroup
 	for n, i := range alone {
 		if n == len(alone)-1 {
@@ -442,13 +461,29 @@ func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []sc
 			alone = append(alone, i)
 		}
 	}
-	if group != nil && len(alone) > 0 && !admission.AwaitCostly(ctx) {
-		for _, i := range alone {
-			parts[i].err = kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
-		}
-		return parts, nil
-	}
 	return parts, alone
+}
+
+// cutShort reports whether an answer has ended by its size. The listing is then costly, however cheap that answer was.
+func (s *scan) cutShort(sources []*scanSource, parts []scanPart) bool {
+	for i, src := range sources {
+		if parts[i].more && len(parts[i].items) < s.share(src) {
+			return true
+		}
+	}
+	return false
+}
+
+// dropCharged drops the answers that hold memory, and returns their indexes. If waiting listings kept theirs, the
+// running ones would get tiny answers, each of which costs a seek in all partitions.
+func (s *scan) dropCharged(parts []scanPart) (dropped []int) {
+	for i := range parts {
+		if parts[i].held > 0 {
+			s.memory.add(-parts[i].held)
+			parts[i], dropped = scanPart{}, append(dropped, i)
+		}
+	}
+	return dropped
 }
 
 // share returns how many of the wanted keys a source is likely to have at most: its part by the hash, plus two standard deviations.
@@ -488,7 +523,8 @@ func (s *scan) ask(ctx context.Context, src *scanSource) scanPart {
 	next := src.next
 	src.next = nil
 	if next == nil {
-		return s.request(ctx, src, s.listing(s.last, s.nextLimit(src)))
+		l := s.listing(s.last, s.nextLimit(src))
+		return s.request(ctx, src, l, s.memory.hold(int(l.MaxBytes)))
 	}
 	select {
 	case part := <-next:
@@ -509,16 +545,16 @@ func (s *scan) take(src *scanSource, part *scanPart) {
 				kept = append(kept, p)
 			}
 		}
-		src.partitions = kept
+		src.partitions, src.id = kept, s.newSourceID()
 	}
 	s.memory.add(-src.held)
 	src.bytes = part.bytes
 	src.items, src.held, src.done, src.asked = part.items, part.held, !part.more, true
 	if lacking := s.share(src) - len(part.items); s.ahead != nil && part.more && len(part.items) > 0 && lacking > 0 {
 		l := s.listing(part.items[len(part.items)-1].GetKey(), lacking)
-		next, asked := make(chan scanPart, 1), *src
+		next, asked, held := make(chan scanPart, 1), *src, s.memory.hold(int(l.MaxBytes))
 		src.next = next
-		s.reads.Go(func() { next <- s.request(s.ahead, &asked, l) })
+		s.reads.Go(func() { next <- s.request(s.ahead, &asked, l, held) })
 	}
 }
 
@@ -531,8 +567,8 @@ func (s *scan) listing(last []byte, limit int) *kringv1.ScanRequest_Listing {
 	}))
 }
 
-// request sends a listing to a source's node, in a request of its own.
-func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequest_Listing) scanPart {
+// request sends a listing to a source's node, in a request of its own. It releases the bytes held for the answer.
+func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequest_Listing, held int) scanPart {
 	patience := s.nodeTimeout()
 	if deadline, ok := ctx.Deadline(); s.counts && ok {
 		patience = time.Until(deadline)
@@ -541,9 +577,9 @@ func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequ
 		Partitions: src.partitions, From: l.From, To: l.To, Reverse: l.Reverse, Values: l.Values, Limit: l.Limit, Count: l.Count,
 		TimeoutMillis: timeoutMillis(patience), WantCommitted: s.began != nil, Positions: s.applied != nil,
 		Frozen: s.frozen, Keys: s.keys, Partial: true, Separator: l.Separator, PrefixBytes: l.PrefixBytes,
-		MaxBytes: l.MaxBytes,
+		MaxBytes: l.MaxBytes, ListingId: src.id,
 	}
-	defer s.memory.add(-s.memory.hold(int(l.MaxBytes)))
+	defer s.memory.add(-held)
 	resp, err := src.node.scanInTurn(withShare(ctx), req, src.bytes)
 	if err != nil {
 		return scanPart{err: err}

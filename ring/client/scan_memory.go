@@ -18,8 +18,11 @@ import (
 const (
 	freeScanBytes  = 32 << 10 // of one answer of each node together; they are not charged
 	minAnswerBytes = 2 << 10
-	scanRoomShare  = 16  // one answer of each node takes this part of the free budget
 	scanItemBytes  = 128 // a decoded item without its key and value
+
+	// One answer of each node takes this part of the free budget. Pages take more, because only a few costly ones run at
+	// a time, and no slow reader can make them keep their answers.
+	scanRoomShare, pageRoomShare = 8, 3
 )
 
 // scanMemory is what a scan holds of that budget.
@@ -27,6 +30,7 @@ type scanMemory struct {
 	budget *admission.Budget // nil: the scan is not charged
 	caller admission.Caller
 	nodes  int
+	share  int // scanRoomShare or pageRoomShare
 	held   atomic.Int64
 }
 
@@ -34,6 +38,7 @@ type scanMemory struct {
 func (s *scan) charge(ctx context.Context) (release func()) {
 	m := &s.memory
 	m.budget, m.caller = admission.ReadAheadOf(ctx), admission.CallerOf(ctx)
+	m.share = scanRoomShare
 	m.nodes = max(min(len(s.client.cachedRing.Table().Members), len(s.loose)), 1)
 	return func() { m.add(-int(m.held.Load())) }
 }
@@ -66,7 +71,7 @@ func (m *scanMemory) holdAll(listings []*kringv1.ScanRequest_Listing) (bytes int
 // limit lowers the size of a listing's answer to what the budget can spare.
 func (m *scanMemory) limit(l *kringv1.ScanRequest_Listing) *kringv1.ScanRequest_Listing {
 	if m.budget != nil {
-		l.MaxBytes = uint32(min(max(m.budget.Room(m.caller)/scanRoomShare/m.nodes, m.freeBytes()), MaxValueBytes))
+		l.MaxBytes = uint32(min(max(m.budget.Room(m.caller)/m.share/m.nodes, m.freeBytes()), MaxValueBytes))
 		l.Limit = min(l.Limit, l.MaxBytes/scanItemBytes)
 	}
 	return l

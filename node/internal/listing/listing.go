@@ -37,6 +37,7 @@ type Reader struct {
 	neighbours    atomic.Int64 // other nodes on this host, in followed
 	cheap, costly queue
 	hurrying      atomic.Bool // a costly listing does not pause
+	buffers       buffers
 }
 
 // New returns a Reader.

@@ -968,7 +968,11 @@ type ScanRequest struct {
 	// The answer ends once its keys and values have this many bytes. An item whose value alone is larger has only
 	// value_bytes, and the sender gets the key when it needs the value. 0: the node's own limit, with all values.
 	// Not with frozen. Older releases ignore it.
-	MaxBytes      uint32 `protobuf:"varint,19,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	MaxBytes uint32 `protobuf:"varint,19,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// A random number that all requests of one long listing share; 0: none. The node may read beyond max_bytes, and answer
+	// the listing's next requests from that state. After an error or a refusal, the sender must choose another number.
+	// Not with count, separator or hashes. Older releases ignore it.
+	ListingId     uint64 `protobuf:"fixed64,20,opt,name=listing_id,json=listingId,proto3" json:"listing_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1132,6 +1136,13 @@ func (x *ScanRequest) GetPrefixBytes() uint32 {
 func (x *ScanRequest) GetMaxBytes() uint32 {
 	if x != nil {
 		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *ScanRequest) GetListingId() uint64 {
+	if x != nil {
+		return x.ListingId
 	}
 	return 0
 }
@@ -2312,7 +2323,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\n" +
 	"last_epoch\x18\x06 \x01(\x04R\tlastEpoch\x12,\n" +
 	"\x12newest_unix_millis\x18\a \x01(\x04R\x10newestUnixMillis\x12\x19\n" +
-	"\bstore_id\x18\b \x01(\x04R\astoreId\"\xf6\x06\n" +
+	"\bstore_id\x18\b \x01(\x04R\astoreId\"\x95\a\n" +
 	"\vScanRequest\x12?\n" +
 	"\n" +
 	"partitions\x18\x01 \x03(\v2\x1f.kring.v1.ScanRequest.PartitionR\n" +
@@ -2336,7 +2347,9 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\blistings\x18\x10 \x03(\v2\x1d.kring.v1.ScanRequest.ListingR\blistings\x12\x1c\n" +
 	"\tseparator\x18\x11 \x01(\fR\tseparator\x12!\n" +
 	"\fprefix_bytes\x18\x12 \x01(\rR\vprefixBytes\x12\x1b\n" +
-	"\tmax_bytes\x18\x13 \x01(\rR\bmaxBytes\x1a\xe9\x01\n" +
+	"\tmax_bytes\x18\x13 \x01(\rR\bmaxBytes\x12\x1d\n" +
+	"\n" +
+	"listing_id\x18\x14 \x01(\x06R\tlistingId\x1a\xe9\x01\n" +
 	"\aListing\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\fR\x04from\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\fR\x02to\x12\x18\n" +
