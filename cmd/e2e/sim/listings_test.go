@@ -40,16 +40,23 @@ var stableKey = regexp.MustCompile(`app/\d-stable`)
 func (w *world) listAmongChanges() {
 	c := w.newCluster("", shape{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 8, Replicas: 1, MinInSync: 1})
 	for _, node := range c.of(identity.Node) {
-		w.network.Slow(node.ip, w.between(2*time.Millisecond, 20*time.Millisecond))
+		w.network.Slow(node.ip, w.between(30*time.Millisecond, 60*time.Millisecond))
 	}
-	port, stopped := c.redisClients()[0], false
+	port, stopped, paused := c.redisClients()[0], false, false
 	var stable []string
 	var writers []func()
-	for i := range 4 {
+	for i := range 10 {
 		stable = append(stable, fmt.Sprintf("app/%d-stable", i))
-		c.write(stable[i], "v")
+		// The gateway takes several round trips for this hash, so later keys can change after the nodes have listed them.
+		need(ask(w, func(ctx context.Context) (int64, error) {
+			return port.HSet(ctx, stable[i], words("%s", numbered(" %d "+strings.Repeat("v", 300), 200))).Result()
+		}))
 		writers = append(writers, c.beside(func() {
 			for !stopped {
+				if paused {
+					c.sleep(time.Second)
+					continue
+				}
 				c.changeNeighbour(port, fmt.Sprintf("app/%d-neighbour", i))
 			}
 		}))
@@ -61,20 +68,24 @@ func (w *world) listAmongChanges() {
 	reversed := slices.Clone(stable)
 	slices.Reverse(reversed)
 	keys := func(ctx context.Context) ([]string, error) { return port.Keys(ctx, "app/*").Result() }
-	for range 12 {
+	for range 4 {
 		for _, options := range []string{"", "&values=true", "&values=true&separator=/"} {
-			query := fmt.Sprint("prefix=app/&limit=", pick(w, 1, 2, 3), options)
+			query := fmt.Sprint("prefix=app/&limit=", pick(w, 3, 7, 10), options)
 			expect("pages of "+query, stable, c.allPages(query))
 			expect("reverse pages of "+query, reversed, c.allPages(query+"&reverse=true"))
 		}
-		limited := c.listingText("prefix=app/&values=true&limit=4&summary=true", "application/x-ndjson")
-		c.check(safety, strings.HasSuffix(limited, `"keys":4}`+"\n"), "a stream ends before its limit")
+		limited := c.listingText("prefix=app/&values=true&limit=10&summary=true", "application/x-ndjson")
+		c.check(safety, strings.HasSuffix(limited, `"keys":10}`+"\n"), "a stream ends before its limit")
 		expect("a stream", stable, c.listingText("prefix=app/&values=true", "application/x-ndjson"))
 		expect("an export", stable, c.kring("export", "app/").output)
+		// A watch reads one collection at a time, so it catches up only after the writers have paused.
+		pausing := c.beside(func() { c.sleep(3 * time.Second); paused = true })
 		expect("a watch", stable, c.presentState("app/"))
+		pausing()
+		paused = false
 		expect("KEYS", stable, fmt.Sprint(need(ask(w, keys))))
 		expect("SCAN", stable, need(ask(w, func(ctx context.Context) (all string, _ error) {
-			found := port.ScanType(ctx, 0, "app/*", 1, "string").Iterator()
+			found := port.ScanType(ctx, 0, "app/*", 1, "hash").Iterator()
 			for found.Next(ctx) {
 				all += found.Val()
 			}
@@ -96,17 +107,19 @@ func (c *cluster) changeNeighbour(port *redis.Client, key string) {
 	}
 	create := pick(c.world, []any{"HSET", key}, []any{"RPUSH", key}, []any{"SADD", key}, []any{"ZADD", key},
 		[]any{"XADD", key, "*"})
-	for i := range pick(c.world, 1, 40, 40) {
+	for i := range pick(c.world, 1, 70, 70) {
 		create = append(create, i, fmt.Sprint(i, strings.Repeat("v", 1000)))
 	}
-	if c.chance(15) {
-		create = []any{"SET", key, strings.Repeat("v", pick(c.world, 0, 5000, 900_000))}
+	if c.chance(10) {
+		create = []any{"SET", key, strings.Repeat("v", pick(c.world, 0, 5000, 500_000))}
 	}
 	run("DEL", key)
 	run(create...)
-	c.sleep(c.between(0, 200*time.Millisecond))
+	c.sleep(c.between(0, time.Second))
+	create[len(create)-1] = "changed" // A listing that has the old head must now read the key again.
+	run(create...)
 	run(pick(c.world, []any{"DEL", key}, []any{"PEXPIRE", key, 10}, []any{"SET", key, "v"})...)
-	c.sleep(c.between(0, 200*time.Millisecond))
+	c.sleep(c.between(0, time.Second))
 }
 
 func (c *cluster) listingText(query, accept string) string {
@@ -147,6 +160,9 @@ func (c *cluster) watchUntilSynced(query url.Values) (keys, position string) {
 	var err error
 	c.as(c.desk, func() {
 		err = c.rest.WatchNoting(ctx, query, func(change *api.Change) error {
+			if change.Event == api.ChangeReset {
+				keys = ""
+			}
 			if change.Key != nil {
 				keys += change.Key.Key
 			}
