@@ -101,7 +101,7 @@ func (s *Server) runAttempt(limit *timeLimit, tasks []*task, lessons *lessons) e
 	at.env.Room = at.room
 	at.mayBeBulk = len(tasks) == 1 && len(tasks[0].steps) > 0 && lessons.bulk == nil
 	if b := lessons.bulk; b != nil {
-		at.known, at.reads = b.known, 1
+		at.known, at.reads = b.known, 2 // Earlier tries have read at several moments, so the commit must confirm the keys.
 		if b.guarded {
 			at.keyLimit = client.MaxGuardedOps
 		}

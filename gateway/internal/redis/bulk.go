@@ -199,11 +199,13 @@ type guards struct {
 func (at *attempt) dropSlots(uses []use) {
 	for _, u := range uses {
 		s, r := at.slots[u.key], at.known[u.key]
+		_, watched := at.tasks[0].watched[u.key]
 		switch {
 		case s == nil || r == nil:
 		case s.changed && s.entry == nil && len(uses) != 2: // RENAME moves the entry to its other key
 			at.memory.Try(-s.decoded)
 			s.decoded = 0
+		case watched: // The slot carries the condition of WATCH, which reaches further back than a guard.
 		case !s.changed && (r.Guard != 0 || r == guessAbsent):
 			delete(at.slots, u.key)
 			at.bytes -= len(u.key) + opBytes
