@@ -1,0 +1,61 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/proto/kverr"
+)
+
+func TestRaceCallerLeavesBetweenAttempts(t *testing.T) {
+	c, n, _ := cluster(t, Config{}, echo)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	for _, timeLeft := range []time.Duration{0, 24 * time.Hour} {
+		for _, doubt := range []bool{false, true} {
+			q := &call{mutation: true, doubt: doubt, epoch: 1, node: n.id, address: n.address}
+			refusal, w := &outcome{err: kverr.Retry(kverr.Busy, time.Hour, "")}, &waiter{deadline: time.Now().Add(timeLeft)}
+			err := c.retry(ctx, q, refusal, w, &backoff.Backoff{Base: retryBase, Max: retryMax})
+			require.Error(t, err)
+			require.Equal(t, doubt, errors.Is(err, ErrOutcomeUnknown), "%v", err)
+		}
+	}
+}
+
+// A caller may reuse its key and value as soon as its call returns.
+func TestRaceCallOutlastsTheEncodingOfItsFrame(t *testing.T) {
+	moved := tableOf(1, &fakeNode{id: "n2"})
+	for name, end := range map[string]func(*script, *sending){
+		"canceled":  func(_ *script, q *sending) { q.cancel() },
+		"withdrawn": func(s *script, _ *sending) { s.stream.withdraw(moved, time.Now()) },
+	} {
+		s := newScript(t)
+		q := s.send(t, "k")
+		<-s.next().frames
+		s.stream.encoding.Lock()
+		go end(s, q)
+		returned := false
+		await.Until(t, "the call waits or returns", func() bool {
+			select {
+			case <-q.ended:
+				returned = true
+				return true
+			default: // Only the stacks show a wait for a mutex.
+				stacks := make([]byte, 1<<20)
+				return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("awaitEncoded"))
+			}
+		})
+		s.stream.encoding.Unlock()
+		<-q.ended
+		require.False(t, returned, name)
+		require.True(t, q.w.sent, name)
+	}
+}
