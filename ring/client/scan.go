@@ -5,6 +5,7 @@ import (
 	"context"
 	"iter"
 	"math"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/folder"
+	"github.com/kringdb/kring/internal/progress"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -80,6 +82,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Item, error] {
 		if r.Limit == 0 || r.Limit > scanKeys {
 			defer s.readAhead(ctx)()
 		}
+		s.long = r.Limit == 0 || r.Limit > 2*scanKeys // A page would leave most of a node's buffer unread.
 		for n := 0; r.Limit == 0 || n < r.Limit; n++ {
 			item, err := s.next(ctx)
 			if err != nil {
@@ -121,8 +124,9 @@ func itemOf(m *kringv1.ScanResponse_Item) Item {
 // partition has no source, the scan returns nothing, so that no key is missing.
 type scan struct {
 	client   *Client
-	from, to []byte // the range; to is nil without an end
-	last     []byte // the last key that was returned; nil: none
+	from, to []byte        // the range; to is nil without an end
+	last     []byte        // the last key that was returned; nil: none
+	timeout  time.Duration // for the next key, if the context has no deadline
 	reverse  bool
 	values   bool
 	folders  folder.Rule
@@ -132,6 +136,7 @@ type scan struct {
 	queue    *scanQueue // takes the next requests; nil: they go alone
 	frozen   uint64     // see Range.Frozen
 	keys     [][]byte
+	long     bool          // nodes may buffer keys for its next requests
 	counts   bool          // only count keys
 	count    atomic.Uint64 // of the partitions that have answered
 	applied  []uint64      // not nil: only read the last applied entry of each partition, or of the only one
@@ -151,6 +156,7 @@ type scan struct {
 type scanSource struct {
 	node       *node
 	partitions []*kringv1.ScanRequest_Partition // never modified
+	id         uint64                           // see ScanRequest.listing_id
 	asked      bool
 	items      []*kringv1.ScanResponse_Item
 	held       int           // of scan.memory, for items
@@ -181,7 +187,7 @@ func (s *scan) readAhead(ctx context.Context) (stop func()) {
 }
 
 func newScan(c *Client, r *Range) *scan {
-	s := &scan{client: c, from: bytes.Clone(r.Start), reverse: r.Reverse, values: r.Values}
+	s := &scan{client: c, from: bytes.Clone(r.Start), reverse: r.Reverse, values: r.Values, timeout: c.cfg.Timeout}
 	if len(r.Separator) > 0 {
 		s.folders = folder.Rule{Separator: bytes.Clone(r.Separator), PrefixBytes: len(r.Prefix)}
 	}
@@ -288,20 +294,20 @@ func (s *scan) fill(ctx context.Context) error {
 	if len(s.loose) == 0 && len(s.hungry()) == 0 {
 		return nil
 	}
-	reading := ctx // the client's own timeout ends the retries, but no answer that is arriving
-	if _, ok := ctx.Deadline(); !ok {
+	if s.counts {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, s.client.cfg.Timeout)
+		ctx, cancel = s.client.withTimeout(ctx)
 		defer cancel()
 	}
-	if s.counts {
-		reading = ctx
+	deadline, fixed := ctx.Deadline()
+	if !fixed { // The scan's own timeout ends the retries, but no answer that is arriving.
+		deadline = time.Now().Add(s.timeout)
 	}
 	b := backoff.Backoff{Base: retryBase, Max: retryMax}
 	for {
 		changed := s.client.cachedRing.Changed()
-		failure := s.place()
-		if err := s.read(reading); err != nil {
+		failure, began := s.place(), time.Now()
+		if err := s.read(ctx); err != nil {
 			if !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
 				return err
 			}
@@ -310,10 +316,15 @@ func (s *scan) fill(ctx context.Context) error {
 		if len(s.loose) == 0 && len(s.hungry()) == 0 {
 			return nil
 		}
+		var expired <-chan time.Time
+		if !fixed { // A read outlasts its timeout only while data arrives.
+			deadline = deadline.Add(max(time.Since(began)-s.nodeTimeout(), 0))
+			expired = time.After(time.Until(deadline))
+		}
 		if failure == nil {
 			continue // a source was emptied by other ones' refusals
 		}
-		if s.givesUp(ctx, failure) {
+		if s.givesUp(deadline, failure) {
 			return failure
 		}
 		select {
@@ -322,17 +333,20 @@ func (s *scan) fill(ctx context.Context) error {
 		case <-s.client.closed:
 			return errClosed
 		case <-ctx.Done():
-			e := contextError(ctx)
-			e.Message += "; the listing stopped because of: " + failure.Error()
-			return e
+			return stoppedBy(contextError(ctx), failure)
+		case <-expired:
+			return stoppedBy(errTimeout, failure)
 		}
 	}
 }
 
+func stoppedBy(end, failure *kverr.Error) error {
+	return kverr.New(end.Code, end.Message+"; the listing stopped because of: "+failure.Error())
+}
+
 // givesUp reports whether the caller gets a node's refusal now, and not a timeout later. A listing that no node has
 // served yet waits less, so that those in progress can end.
-func (s *scan) givesUp(ctx context.Context, failure *kverr.Error) bool {
-	deadline, _ := ctx.Deadline()
+func (s *scan) givesUp(deadline time.Time, failure *kverr.Error) bool {
 	longestPause := time.Until(deadline)
 	if s.last == nil && len(s.loose) == len(s.client.cachedRing.Table().Partitions) {
 		longestPause /= 8
@@ -347,7 +361,7 @@ func (s *scan) place() (failure *kverr.Error) {
 	if len(s.loose) == len(t.Partitions) {
 		all := s.client.routesOfAll(t)
 		routes = all.routes
-		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil {
+		if !s.placed && s.frozen == 0 && s.began == nil && s.applied == nil && all.queue.patience <= s.timeout {
 			s.queue = &all.queue
 		}
 	} else {
@@ -363,15 +377,33 @@ func (s *scan) place() (failure *kverr.Error) {
 			}
 			continue
 		}
-		s.sources = append(s.sources, &scanSource{node: n, partitions: r.partitions})
+		s.sources = append(s.sources, &scanSource{node: n, partitions: r.partitions, id: s.newSourceID()})
 	}
 	return failure
+}
+
+func (s *scan) newSourceID() uint64 {
+	if !s.long {
+		return 0
+	}
+	return rand.Uint64()
 }
 
 // read asks all hungry sources at the same time. The partitions that fail become loose.
 func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 	hungry := s.hungry()
+	if progress.IsJob(ctx) {
+		defer observeSources(ctx, hungry)()
+	}
+	shared := s.queue != nil && !s.queue.older.Load()
 	parts, alone := s.askShared(ctx, hungry)
+	if shared && admission.QueuesCostly(ctx) && (len(alone) > 0 || s.cutShort(hungry, parts)) {
+		alone = append(alone, s.dropCharged(parts)...)
+		if !admission.AwaitCostly(ctx) {
+			return kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
+		}
+		s.memory.share = pageRoomShare
+	}
 	var reads sync.WaitGroup
 	for n, i := range alone {
 		if n == len(alone)-1 {
@@ -429,13 +461,29 @@ func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []sc
 			alone = append(alone, i)
 		}
 	}
-	if group != nil && len(alone) > 0 && !admission.AwaitCostly(ctx) {
-		for _, i := range alone {
-			parts[i].err = kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
-		}
-		return parts, nil
-	}
 	return parts, alone
+}
+
+// cutShort reports whether an answer has ended by its size. The listing is then costly, however cheap that answer was.
+func (s *scan) cutShort(sources []*scanSource, parts []scanPart) bool {
+	for i, src := range sources {
+		if parts[i].more && len(parts[i].items) < s.share(src) {
+			return true
+		}
+	}
+	return false
+}
+
+// dropCharged drops the answers that hold memory, and returns their indexes. If waiting listings kept theirs, the
+// running ones would get tiny answers, each of which costs a seek in all partitions.
+func (s *scan) dropCharged(parts []scanPart) (dropped []int) {
+	for i := range parts {
+		if parts[i].held > 0 {
+			s.memory.add(-parts[i].held)
+			parts[i], dropped = scanPart{}, append(dropped, i)
+		}
+	}
+	return dropped
 }
 
 // share returns how many of the wanted keys a source is likely to have at most: its part by the hash, plus two standard deviations.
@@ -475,7 +523,8 @@ func (s *scan) ask(ctx context.Context, src *scanSource) scanPart {
 	next := src.next
 	src.next = nil
 	if next == nil {
-		return s.request(ctx, src, s.listing(s.last, s.nextLimit(src)))
+		l := s.listing(s.last, s.nextLimit(src))
+		return s.request(ctx, src, l, s.memory.hold(int(l.MaxBytes)))
 	}
 	select {
 	case part := <-next:
@@ -496,16 +545,16 @@ func (s *scan) take(src *scanSource, part *scanPart) {
 				kept = append(kept, p)
 			}
 		}
-		src.partitions = kept
+		src.partitions, src.id = kept, s.newSourceID()
 	}
 	s.memory.add(-src.held)
 	src.bytes = part.bytes
 	src.items, src.held, src.done, src.asked = part.items, part.held, !part.more, true
 	if lacking := s.share(src) - len(part.items); s.ahead != nil && part.more && len(part.items) > 0 && lacking > 0 {
 		l := s.listing(part.items[len(part.items)-1].GetKey(), lacking)
-		next, asked := make(chan scanPart, 1), *src
+		next, asked, held := make(chan scanPart, 1), *src, s.memory.hold(int(l.MaxBytes))
 		src.next = next
-		s.reads.Go(func() { next <- s.request(s.ahead, &asked, l) })
+		s.reads.Go(func() { next <- s.request(s.ahead, &asked, l, held) })
 	}
 }
 
@@ -518,9 +567,9 @@ func (s *scan) listing(last []byte, limit int) *kringv1.ScanRequest_Listing {
 	}))
 }
 
-// request sends a listing to a source's node, in a request of its own.
-func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequest_Listing) scanPart {
-	patience := s.client.scanPatience()
+// request sends a listing to a source's node, in a request of its own. It releases the bytes held for the answer.
+func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequest_Listing, held int) scanPart {
+	patience := s.nodeTimeout()
 	if deadline, ok := ctx.Deadline(); s.counts && ok {
 		patience = time.Until(deadline)
 	}
@@ -528,9 +577,9 @@ func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequ
 		Partitions: src.partitions, From: l.From, To: l.To, Reverse: l.Reverse, Values: l.Values, Limit: l.Limit, Count: l.Count,
 		TimeoutMillis: timeoutMillis(patience), WantCommitted: s.began != nil, Positions: s.applied != nil,
 		Frozen: s.frozen, Keys: s.keys, Partial: true, Separator: l.Separator, PrefixBytes: l.PrefixBytes,
-		MaxBytes: l.MaxBytes,
+		MaxBytes: l.MaxBytes, ListingId: src.id,
 	}
-	defer s.memory.add(-s.memory.hold(int(l.MaxBytes)))
+	defer s.memory.add(-held)
 	resp, err := src.node.scanInTurn(withShare(ctx), req, src.bytes)
 	if err != nil {
 		return scanPart{err: err}
@@ -540,6 +589,8 @@ func (s *scan) request(ctx context.Context, src *scanSource, l *kringv1.ScanRequ
 
 // scanPatience returns how long a listing waits for one node. A node that hangs must leave time to ask the one that takes over.
 func (c *Client) scanPatience() time.Duration { return c.cfg.Timeout / 2 }
+
+func (s *scan) nodeTimeout() time.Duration { return min(s.client.scanPatience(), s.timeout) }
 
 func scanError(n *node, err error) *kverr.Error {
 	if status.Code(err) == codes.Unimplemented {

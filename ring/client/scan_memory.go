@@ -2,10 +2,14 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/progress"
+	"github.com/kringdb/kring/internal/wording"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
 )
 
 // A gateway's listings share a budget for the answers of nodes. The less of it is free, the smaller are the answers
@@ -14,8 +18,11 @@ import (
 const (
 	freeScanBytes  = 32 << 10 // of one answer of each node together; they are not charged
 	minAnswerBytes = 2 << 10
-	scanRoomShare  = 16  // one answer of each node takes this part of the free budget
 	scanItemBytes  = 128 // a decoded item without its key and value
+
+	// One answer of each node takes this part of the free budget. Pages take more, because only a few costly ones run at
+	// a time, and no slow reader can make them keep their answers.
+	scanRoomShare, pageRoomShare = 8, 3
 )
 
 // scanMemory is what a scan holds of that budget.
@@ -23,6 +30,7 @@ type scanMemory struct {
 	budget *admission.Budget // nil: the scan is not charged
 	caller admission.Caller
 	nodes  int
+	share  int // scanRoomShare or pageRoomShare
 	held   atomic.Int64
 }
 
@@ -30,6 +38,7 @@ type scanMemory struct {
 func (s *scan) charge(ctx context.Context) (release func()) {
 	m := &s.memory
 	m.budget, m.caller = admission.ReadAheadOf(ctx), admission.CallerOf(ctx)
+	m.share = scanRoomShare
 	m.nodes = max(min(len(s.client.cachedRing.Table().Members), len(s.loose)), 1)
 	return func() { m.add(-int(m.held.Load())) }
 }
@@ -62,7 +71,7 @@ func (m *scanMemory) holdAll(listings []*kringv1.ScanRequest_Listing) (bytes int
 // limit lowers the size of a listing's answer to what the budget can spare.
 func (m *scanMemory) limit(l *kringv1.ScanRequest_Listing) *kringv1.ScanRequest_Listing {
 	if m.budget != nil {
-		l.MaxBytes = uint32(min(max(m.budget.Room(m.caller)/scanRoomShare/m.nodes, m.freeBytes()), MaxValueBytes))
+		l.MaxBytes = uint32(min(max(m.budget.Room(m.caller)/m.share/m.nodes, m.freeBytes()), MaxValueBytes))
 		l.Limit = min(l.Limit, l.MaxBytes/scanItemBytes)
 	}
 	return l
@@ -78,9 +87,15 @@ func (s *scan) withValue(ctx context.Context, item *kringv1.ScanResponse_Item) (
 	if !admission.Expect(ctx, int(item.GetValueBytes())) {
 		return nil, errNoRoom
 	}
-	v, err := s.client.Get(ctx, item.GetKey())
+	v, err := s.client.Get(progress.AsJob(ctx), item.GetKey())
 	if err != nil {
-		return nil, err
+		e := *kverr.As(err)
+		e.Message = fmt.Sprintf("reading the value of %.100q (%s): %s",
+			item.GetKey(), wording.Size(item.GetValueBytes()), e.Message)
+		if e.Code != kverr.NotFound { // A watch names this partition in its stall.
+			s.loose = append(s.loose, v.Partition)
+		}
+		return nil, &e
 	}
 	return &kringv1.ScanResponse_Item{
 		Key: item.GetKey(), Version: v.Version, ValueBytes: v.Size, Value: v.Value, Attributes: fromAttributes(&v.Attributes),

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -39,11 +38,15 @@ const (
 	ndjson        = "application/x-ndjson"
 )
 
+// keepAliveInterval is the least time between two empty lines of a stream that waits for data in transfer.
+const keepAliveInterval = 500 * time.Millisecond
+
 // listing is one request for keys.
 type listing struct {
 	client.Range
 	page    int    // keys on a page
 	scope   uint64 // hash of the range, so that a cursor of another listing is refused
+	resumed string // the cursor of the request; empty: it begins with its range
 	stream  bool
 	summary bool // the last line of a stream says that it is complete
 }
@@ -141,6 +144,9 @@ func parseListing(q exchange.Query, stream bool) (*listing, error) {
 const cursorFormat = 1
 
 func (l *listing) cursor(last []byte) string {
+	if last == nil {
+		return l.resumed
+	}
 	direction := byte(0)
 	if l.Reverse {
 		direction = 1
@@ -163,6 +169,7 @@ func (l *listing) resume(text string) error {
 		}
 		return kverr.Newf(kverr.BadRequest, "cursor= belongs to another listing: repeat %s of the page before", same)
 	}
+	l.resumed = text
 	if l.Reverse {
 		l.End = last
 	} else {
@@ -213,7 +220,7 @@ func (srv *Server) fillPage(ctx context.Context, l *listing, page *pageText) (cu
 }
 
 func (srv *Server) sendPage(x *exchange.Exchange, timeout time.Duration, l *listing) error {
-	l.Limit = l.page + 1 // the one more says whether there is a next page
+	l.Limit = l.page + 1 // A full page has a cursor if a key follows it.
 	page, err := exchange.Fetch(x, timeout, exchange.Listing, func(ctx context.Context) (*pageText, int, error) {
 		var slot admission.Ticket
 		defer slot.Leave()
@@ -263,34 +270,21 @@ type listStream struct {
 	keys     uint64
 	last     []byte
 
-	waiting  sync.Mutex // the pages of a collection arrive concurrently
-	noMemory error
+	// Its lock also guards noMemory, because the pages of a collection arrive concurrently.
+	keepAlive exchange.KeepAlive
+	noMemory  error
 }
 
 // streamKeys sends all keys. A line that has error ends a stream that could not be completed.
 func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
 	x.Memory.Caller = x.Caller
 	s := &listStream{exchange: x, listing: l, text: jsonout.Text{Inline: streamWrites}}
-	longest := int(2 * srv.core.Limits.MaxValueBytes)
-	for item, err := range srv.keys.Export(admission.WithMeter(x.Context(), s.awaitMemory), l.Range) {
-		if err != nil {
-			return s.fail(kverr.As(cmp.Or(s.noMemory, err)))
-		}
-		appendKey(&s.text, &item, l.Values, longest)
-		x.Memory.Set(max(s.text.Held()-streamWrites, 0)) // a connection has memory for one write
-		if item.Attributes.ContentType != tree.PartType {
-			s.last = item.Key
-			s.keys++
-		}
-		if s.text.Held() < streamWrites {
-			continue
-		}
-		if _, err := x.Rights(); err != nil {
-			return s.fail(kverr.As(err)) // the token was revoked
-		}
-		if err := s.flush(); err != nil {
-			return s.abort()
-		}
+	ctx, cancel := srv.untilStop(x.Context())
+	defer cancel()
+	if err := s.addAll(ctx, srv); errors.Is(err, errClientLeft) {
+		return s.abort()
+	} else if err != nil {
+		return s.fail(kverr.As(cmp.Or(context.Cause(ctx), s.noMemory, err)))
 	}
 	if l.summary {
 		s.text.JSON = append(s.text.JSON, encodeLine(api.KeyTotal{Complete: true, Keys: s.keys})...)
@@ -301,16 +295,66 @@ func (srv *Server) streamKeys(x *exchange.Exchange, l *listing) error {
 	return nil
 }
 
+// addAll adds the keys up to the end of the range, or up to the request's limit.
+func (s *listStream) addAll(ctx context.Context, srv *Server) error {
+	job := s.keepAlive.OnProgress(ctx, keepAliveInterval, s.sendKeepAlive)
+	defer s.keepAlive.Stop()
+	job = admission.WithMeter(job, func(bytes int) bool { return s.awaitMemory(ctx, bytes) })
+	for item, err := range srv.keys.Export(job, s.listing.Range) {
+		if err = cmp.Or(err, ctx.Err()); err == nil {
+			err = s.add(&item, int(2*srv.core.Limits.MaxValueBytes))
+		}
+		if limit := s.listing.Limit; err != nil || limit > 0 && s.keys == uint64(limit) {
+			return err
+		}
+	}
+	return nil
+}
+
+// add encodes a line, and sends the lines once they fill a write.
+func (s *listStream) add(item *client.Item, longest int) error {
+	s.keepAlive.Lock()
+	defer s.keepAlive.Unlock()
+	appendKey(&s.text, item, s.listing.Values, longest)
+	s.exchange.Memory.Set(max(s.text.Held()-streamWrites, 0)) // a connection has memory for one write
+	if item.Attributes.ContentType != tree.PartType {
+		s.last = item.Key
+		s.keys++
+	}
+	if s.text.Held() < streamWrites {
+		return nil
+	}
+	if _, err := s.exchange.Rights(); err != nil {
+		return err // the token was revoked
+	}
+	if s.flush() != nil {
+		return errClientLeft
+	}
+	return nil
+}
+
+// sendKeepAlive sends an empty line to a client that has asked for progress.
+func (s *listStream) sendKeepAlive() {
+	x := s.exchange
+	if !x.WantsProgress() {
+		return
+	}
+	if x.Status == 0 {
+		x.BeginStream(ndjson)
+	}
+	_ = x.FlushWithin(listPatience, []byte("\n")) // The next write returns the same error.
+}
+
 // awaitMemory is the meter of a stream, which cannot start again and therefore waits where it is.
-func (s *listStream) awaitMemory(bytes int) bool {
-	s.waiting.Lock()
-	defer s.waiting.Unlock()
+func (s *listStream) awaitMemory(ctx context.Context, bytes int) bool {
+	s.keepAlive.Lock()
+	defer s.keepAlive.Unlock()
 	switch x := s.exchange; {
 	case s.noMemory != nil:
 	case x.Status == 0:
 		s.noMemory = x.AwaitMemory(&x.Memory, bytes)
 	default:
-		s.noMemory = x.Memory.Wait(x.Context(), admission.Request{Cost: bytes, Deadline: time.Now().Add(listPatience)})
+		s.noMemory = x.Memory.Wait(ctx, admission.Request{Cost: bytes, Deadline: time.Now().Add(listPatience)})
 	}
 	return s.noMemory == nil
 }
@@ -333,7 +377,9 @@ func (s *listStream) fail(e *kverr.Error) error {
 	s.text.JSON = append(s.text.JSON, encodeLine(map[string]any{
 		"error": e.Error(), "code": kverr.Name(e.Code), "retryable": kverr.Retryable(e.Code), "next": s.listing.cursor(s.last),
 	})...)
-	_ = s.flush() // the client has gone, or learns it from the end of the connection
+	if s.flush() == nil {
+		flushBeforeAbort(s.exchange)
+	}
 	return s.abort()
 }
 
