@@ -2,8 +2,10 @@ package redis
 
 import (
 	"context"
+	"hash/crc32"
 	"time"
 
+	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
 	"github.com/kringdb/kring/proto/kverr"
@@ -38,7 +40,43 @@ func (s *Server) direct(ctx context.Context, tasks []*task) (done bool, err erro
 		}
 		return true, err
 	}
+	if set, ok := first.spec.ConditionalSet(first.args); ok {
+		return s.setIf(ctx, first.uses[0].key, &set, tasks[0])
+	}
 	return false, nil
+}
+
+const (
+	// maxConditionalBytes bounds the value that a failed condition has sent in vain.
+	maxConditionalBytes = 4 << 10
+	// After a failed condition, the keys of its bucket are read first for failedConditionLifetime. Clients poll a
+	// contended lock, and a read is cheaper than a refused write: it can stay in the zone, and waits for no writes.
+	conditionBuckets        = 2048
+	failedConditionLifetime = 5 * time.Second
+)
+
+// setIf lets the primary check the condition of a SET. Where only reads work, such as on a full disk, it leaves the
+// command to an attempt, because a failed condition must still get its answer.
+func (s *Server) setIf(ctx context.Context, key string, set *command.ConditionalSet, t *task) (done bool, err error) {
+	bucket := crc32.ChecksumIEEE(resp.Bytes(key)) % conditionBuckets
+	large := len(set.Value) > min(maxConditionalBytes, int(s.Limits.MaxValueBytes))
+	if large || s.failedSets.has(bucket) || s.anyOffline([]string{key}) {
+		return false, nil
+	}
+	_, err = s.Client.Put(ctx, resp.Bytes(key), resp.Bytes(set.Value),
+		client.If(client.Condition{IfExists: set.IfExists, IfAbsent: !set.IfExists}),
+		client.TTL(time.Duration(set.TTLMillis)*time.Millisecond))
+	switch {
+	case err == nil:
+		t.answer = set.Stored
+		s.sweeper.Replaced(key, "")
+	case kverr.CodeOf(err) == kverr.PreconditionFailed:
+		t.answer = set.Refused
+		s.failedSets.add(bucket)
+	default:
+		return uncertain(err) || passing(err), err
+	}
+	return true, nil
 }
 
 // sumOfIncrements reports whether all tasks add to one key, in one direction. If their sum then fits the key, so does each

@@ -171,7 +171,8 @@ func (m *memory) Atomic(ctx context.Context, ops []client.Op, options ...client.
 		case op.Kind == client.OpGet:
 			r.Value, r.Err, r.Absence, size = old, absent, client.Absence(m.version+1), size+len(old.Value)
 		case slices.ContainsFunc(c.Guards, func(g client.Guard) bool { return m.guards[g-1] == nil }),
-			c.IfAbsent && absent == nil, len(c.IfVersions) > 0 && c.IfVersions[0] != old.Version,
+			c.IfAbsent && absent == nil, c.IfExists && absent != nil,
+			len(c.IfVersions) > 0 && c.IfVersions[0] != old.Version,
 			c.AbsentSince != 0 && max(m.deleted[string(op.Key)], m.failedOver) >= uint64(c.AbsentSince):
 			r.Err = &kverr.Error{Code: kverr.PreconditionFailed, Version: old.Version}
 			return results, r.Err

@@ -61,6 +61,7 @@ type Server struct {
 	pages          pageCache
 	sweeper        *sweep.Sweeper
 	hot            recent[string]           // keys whose attempts have conflicted
+	failedSets     recent[uint32]           // buckets of the keys whose conditional SETs have failed
 	silent         recent[ring.PartitionID] // partitions whose reads have timed out
 
 	ctx        context.Context // ends when Shutdown stops waiting
@@ -88,7 +89,8 @@ func New(c *core.Core, config Config) *Server {
 		Core: c, config: config, turns: turns{queues: map[string][]*round{}, timeout: config.commandTimeout}, stopped: make(chan struct{}),
 		pages: pageCache{maxBytes: min(int(c.Limits.MaxAnswerBytes)/2, maxPageCacheBytes), byKey: map[string]*list.Element{}},
 		hot:   recent[string]{lifetime: time.Second}, silent: recent[ring.PartitionID]{lifetime: 2 * config.commandTimeout},
-		scripts: newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
+		failedSets: recent[uint32]{lifetime: failedConditionLifetime},
+		scripts:    newScriptCache(), readersScripts: newLedger(maxReaderScriptBytes, scriptTTL), conns: map[*conn]struct{}{},
 	}
 	base := admission.WithReadAhead(context.Background(), c.ReadAhead.Budget.Budget)
 	s.ctx, s.cancel = context.WithCancel(admission.WithAdmitted(base))

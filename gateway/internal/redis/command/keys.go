@@ -212,6 +212,11 @@ func (s *Spec) PlainTTL(args []string) (int64, bool) {
 	if !ok || form.absolute || len(args) != 3 {
 		return 0, false
 	}
-	n, ok := resp.ParseInt(args[2])
+	return parseTTL(args[2], form)
+}
+
+// parseTTL converts a relative time to milliseconds. It returns false unless the result is between 1 and MaxTTL.
+func parseTTL(text string, form timeForm) (int64, bool) {
+	n, ok := resp.ParseInt(text)
 	return n * form.unit, ok && n > 0 && n <= MaxTTL/form.unit
 }

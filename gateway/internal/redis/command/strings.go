@@ -122,6 +122,40 @@ func set(c *call) resp.Value {
 	return done
 }
 
+// ConditionalSet is a command that stores a string depending only on whether its key exists.
+type ConditionalSet struct {
+	Value           string
+	IfExists        bool       // false: the key must be absent
+	TTLMillis       int64      // 0: none
+	Stored, Refused resp.Value // the two possible answers
+}
+
+// ConditionalSet recognizes a valid SETNX, and a valid SET with NX or XX whose only other option is EX or PX.
+func (s *Spec) ConditionalSet(args []string) (set ConditionalSet, ok bool) {
+	if s.Name == "setnx" {
+		return ConditionalSet{Value: args[2], Stored: resp.Int(1), Refused: resp.Int(0)}, true
+	}
+	if s.Name != "set" {
+		return set, false
+	}
+	set = ConditionalSet{Value: args[2], Stored: resp.OK, Refused: resp.Null}
+	for i := 3; i < len(args); i++ {
+		switch word := strings.ToLower(args[i]); {
+		case (word == "nx" || word == "xx") && !ok:
+			set.IfExists, ok = word == "xx", true
+		case (word == "ex" || word == "px") && set.TTLMillis == 0 && i+1 < len(args):
+			i++
+			var valid bool
+			if set.TTLMillis, valid = parseTTL(args[i], optionForms[word]); !valid {
+				return set, false
+			}
+		default:
+			return set, false
+		}
+	}
+	return set, ok
+}
+
 func setExpiring(form timeForm) func(*call) resp.Value {
 	return func(c *call) resp.Value {
 		c.storeUntil(&Entry{text: c.args[3]}, c.positiveExpiry(2, form))
