@@ -167,6 +167,8 @@ func (r *request) check(req *kringv1.Request, partitions uint32) *kverr.Error {
 		return kverr.Newf(kverr.KeyTooLong, "the key has %d bytes, the most is %d", len(req.Key), ring.MaxKeyBytes)
 	case len(req.Value) > MaxValueBytes:
 		return kverr.Newf(kverr.ValueTooLarge, "the value has %d bytes, the most is %d", len(req.Value), MaxValueBytes)
+	case len(req.AfterRequestId) != 0 && len(req.AfterRequestId) != len(entry.RequestID{}):
+		return kverr.New(kverr.BadRequest, "the id of the preceding request must have 16 bytes")
 	case partitions != 0 && uint32(ring.PartitionOf(req.Key, partitions)) != req.Partition:
 		return kverr.Newf(kverr.BadRequest, "the key does not belong to partition %d", req.Partition)
 	}
@@ -260,6 +262,7 @@ func (r *request) proposal(req *kringv1.Request, at replica.Time) *replica.Propo
 		TTLs:   ttls,
 		Others: others,
 	}
+	copy(r.mutation.propose.After[:], req.AfterRequestId)
 	return &r.mutation.propose
 }
 

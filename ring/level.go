@@ -24,7 +24,8 @@ package ring
 //	12 coordinators keep their newest decisions, and the losses that no operator has released;
 //	   nodes list folders, and mark renewals in their logs
 //	13 nodes mark renewals within transactions
-const NewestLevel = 13
+//	14 nodes keep the order of pipelined writes
+const NewestLevel = 14
 
 // ConcernLevel is the cluster level from which coordinators store concerns as events, and set Partition.Recovered.
 const ConcernLevel = 5

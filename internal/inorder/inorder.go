@@ -15,7 +15,10 @@ type Task[R any] struct {
 	Key   string // tasks with the same key run one after another
 	Bytes int64  // what the task keeps in memory until its result is delivered
 	Alone bool   // the task runs after all earlier tasks, and before all later ones
-	Run   func(ctx context.Context) R
+	// Pipelined says that Run makes at most one call of the cluster's client, a write of Key, through Pipeline. Such a
+	// task starts as soon as the previous task of its key has sent its write.
+	Pipelined bool
+	Run       func(ctx context.Context) R
 }
 
 // Limit bounds the tasks whose results are not yet delivered. A single task may exceed Bytes.
@@ -50,7 +53,7 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 	queue := make(chan *started[R], limit.Tasks)
 	running.Go(func() {
 		defer close(queue)
-		newest := map[string]chan struct{}{} // by key: closed when the newest task is done
+		newest := map[string]predecessor{} // by key
 		for task := range tasks {
 			s := &started[R]{done: make(chan struct{}), weight: min(max(task.Bytes, least), least*int64(limit.Tasks))}
 			if task.Alone {
@@ -63,12 +66,17 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 			if len(newest) >= 2*limit.Tasks {
 				forget(newest)
 			}
-			newest[task.Key] = s.done
+			write := newWrite(ctx, task.Pipelined)
+			newest[task.Key] = predecessor{s.done, write}
 			running.Go(func() {
 				defer close(s.done)
-				if before != nil {
-					<-before
+				if write != nil {
+					write.begin(before)
+					s.result = task.Run(write)
+					write.end()
+					return
 				}
+				before.wait()
 				s.result = task.Run(ctx)
 			})
 			queue <- s
@@ -90,12 +98,10 @@ func Run[R any](ctx context.Context, limit Limit, tasks iter.Seq[Task[R]], deliv
 }
 
 // forget removes the tasks that are done.
-func forget(newest map[string]chan struct{}) {
-	for key, done := range newest {
-		select {
-		case <-done:
+func forget(newest map[string]predecessor) {
+	for key, task := range newest {
+		if task.isDone() {
 			delete(newest, key)
-		default:
 		}
 	}
 }

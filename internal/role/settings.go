@@ -20,6 +20,9 @@ const RenewalLevel = 12
 // AtomicRenewalLevel is the cluster level from which the parts of a transaction can have that mark too.
 const AtomicRenewalLevel = 13
 
+// PipelineLevel is the cluster level from which a write can name the request that must precede it in the log.
+const PipelineLevel = 14
+
 // UnsureSettings begins the event of restored coordinators that have found different settings of unknown age.
 const UnsureSettings = "the restored coordinators cannot tell which settings are the newest"
 

@@ -44,6 +44,8 @@ type Propose struct {
 	Refusal error
 	// KnownCommitted is the partition's commit point that the client knew before its first attempt.
 	KnownCommitted uint64
+	// After is a request that must be in the log already, or the verdict is Conflict (rule 40). Zero: none.
+	After entry.RequestID
 	// Increment sets the value to the key's current number plus Delta. An absent key counts as 0. Entry must be an
 	// OpPut without a value. An existing key keeps its attributes.
 	Increment bool

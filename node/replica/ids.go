@@ -131,6 +131,18 @@ func (r *partitionRequests) find(now Time, id entry.RequestID) (requestMark, boo
 	return *r.recent.at(r.after(seq - 1)), true
 }
 
+// isRecent reports whether a request is among the newest in the log. It needs no index, because the predecessor of a
+// pipelined write is nearly always the last request.
+func (r *partitionRequests) isRecent(id entry.RequestID) bool {
+	const maxSearched = 1024
+	for i := r.recent.len() - 1; i >= max(r.recent.len()-maxSearched, 0); i-- {
+		if r.recent.at(i).id == id {
+			return true
+		}
+	}
+	return false
+}
+
 // after returns the index in recent of the first mark above seq.
 func (r *partitionRequests) after(seq uint64) int {
 	return sort.Search(r.recent.len(), func(i int) bool { return r.recent.at(i).seq > seq })

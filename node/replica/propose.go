@@ -124,6 +124,9 @@ func (c *Core) refusal(p *partition, ev *Propose) (Answer, bool) {
 	if c.now >= ev.Deadline {
 		return Answer{Verdict: TooLate}, true
 	}
+	if !ev.After.IsZero() && !p.requests.isRecent(ev.After) { // rule 40
+		return Answer{Verdict: Conflict, Reason: "the preceding write is not in the log"}, true
+	}
 	if !ev.writes() {
 		return c.cannotLog(p)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/kringdb/kring/internal/inorder"
+	"github.com/kringdb/kring/internal/role"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -45,7 +47,7 @@ type OpResult struct {
 var batchLimit = inorder.Limit{Tasks: 1024, Bytes: 8 << 20}
 
 // Batch runs many operations at the same time, and returns their results in the same order. Each operation is a call of
-// its own: some may fail while others succeed. Operations on the same key run one after another.
+// its own: some may fail while others succeed. Operations on the same key take effect in their order.
 func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 	results := make([]OpResult, 0, len(ops))
 	tasks := func(yield func(inorder.Task[OpResult]) bool) {
@@ -53,7 +55,10 @@ func (c *Client) Batch(ctx context.Context, ops []Op) []OpResult {
 			op := &ops[i]
 			if !yield(inorder.Task[OpResult]{
 				Key: string(op.Key), Bytes: int64(len(op.Key) + len(op.Value)), Alone: op.Kind == OpDeletePrefix,
-				Run: func(ctx context.Context) OpResult { return c.run(ctx, op) },
+				Pipelined: op.Kind != OpGet && op.Kind != OpDeletePrefix,
+				Run: func(ctx context.Context) OpResult {
+					return inorder.Pipeline(ctx, func() OpResult { return c.run(ctx, op) })
+				},
 			}) {
 				return
 			}
@@ -91,4 +96,35 @@ func (c *Client) run(ctx context.Context, op *Op) (r OpResult) {
 		r.Result, r.Err = c.Put(ctx, op.Key, op.Value, op.Options...)
 	}
 	return r
+}
+
+// errDeferred never reaches a caller: inorder.Pipeline runs the write again.
+var errDeferred = kverr.New(kverr.Conflict, "the write must wait for the previous one of its key")
+
+// writeInBatch is askPrimary for a write that may overlap with the previous and the next write of its key.
+func (c *Client) writeInBatch(ctx context.Context, q *call, w *waiter, write *inorder.Write) (*kringv1.Response, error) {
+	// Larger values may take different streams, and would overtake each other.
+	if q.condition == nil && w.bytes < c.pool.limits.mediumValue() && c.HasLevel(role.PipelineLevel) {
+		w.pipelined = write
+	}
+	if first := write.InDoubt; first != nil {
+		w.requestID, w.request.KnownCommitted = first.Request, first.KnownCommitted
+		q.attempt, q.attempts, q.doubt = 1, 1, true
+	}
+	w.request.AfterRequestId = write.After()
+	if w.request.AfterRequestId == nil {
+		return c.askPrimary(ctx, q, w)
+	}
+	if w.pipelined != nil {
+		o := c.attempt(ctx, q, w)
+		if o.err == nil {
+			return o.response, nil
+		}
+		q.judgeRetry(&o)
+		if q.doubt {
+			write.InDoubt = &inorder.Attempt{Request: w.requestID, KnownCommitted: w.request.KnownCommitted}
+		}
+	}
+	write.Defer()
+	return nil, errDeferred
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/backoff"
+	"github.com/kringdb/kring/internal/inorder"
 	"github.com/kringdb/kring/internal/progress"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -78,7 +79,7 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 		}
 	}
 	if ctx.Err() != nil {
-		return nil, contextError(ctx)
+		return nil, inorder.Refusal(ctx, contextError(ctx))
 	}
 	c.inFlight.Add(1)
 	defer func() {
@@ -100,6 +101,9 @@ func (c *Client) do(ctx context.Context, q *call) (*kringv1.Response, error) {
 	// A job reads from primaries, because a near read would abandon a long transfer.
 	if c.near != nil && c.near.Zone() != "" && !w.ofJob && (q.op == kringv1.Op_OP_GET || q.op == kringv1.Op_OP_HEAD) {
 		return c.readInZone(ctx, q, w)
+	}
+	if write := inorder.WriteOf(ctx); write != nil && q.mutation {
+		return c.writeInBatch(ctx, q, w, write)
 	}
 	return c.askPrimary(ctx, q, w)
 }

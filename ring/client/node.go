@@ -21,6 +21,9 @@ type limits struct {
 	silent          time.Duration // time without answers after which the node gets a health check
 }
 
+// mediumValue returns the size from which a request uses the large stream while the small one is busy.
+func (l *limits) mediumValue() int { return l.largeValue / 8 }
+
 // busyAfter is the RetryAfter of requests that the client refuses because too much already waits for the node.
 const busyAfter = 50 * time.Millisecond
 
@@ -96,7 +99,7 @@ func (n *node) exchange(ctx context.Context, q *call, w *waiter) *kverr.Error {
 	case !w.reserved && (q.bulk || n.isLarge(w)): // a reservation would end while its write waits
 		return n.doLarge(ctx, q, w, w.bytes)
 	default: // many values of medium size would delay small requests as a large one does
-		n.do(ctx, w, n.isLarge(w) || w.bytes >= n.limits.largeValue/8 && n.small.uploads(n.limits.largeValue/2))
+		n.do(ctx, w, n.isLarge(w) || w.bytes >= n.limits.mediumValue() && n.small.uploads(n.limits.largeValue/2))
 	}
 	return nil
 }

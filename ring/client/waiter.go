@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kringdb/kring/internal/inorder"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -34,6 +35,8 @@ type waiter struct {
 	progress  near.Progress // of a near read; otherwise zero
 	done      chan struct{}
 
+	pipelined *inorder.Write // is notified once the request is queued; nil: no write may follow it early
+
 	// Guarded by the stream's mu.
 	state      waiterState
 	id         uint64 // while on the wire
@@ -56,6 +59,7 @@ func putWaiter(w *waiter) {
 	w.request.Attributes, w.request.Condition = nil, nil
 	w.request.IdempotencyKey, w.request.IdempotencyHash, w.request.Parts = nil, nil, nil
 	w.reserved, w.ofJob = false, false
+	w.pipelined, w.request.AfterRequestId = nil, nil
 	w.clear()
 	waiters.Put(w)
 }
@@ -244,6 +248,9 @@ func (s *batchStream) do(ctx context.Context, w *waiter) {
 	if err := s.enqueue(w); err != nil {
 		w.err = err
 		return
+	}
+	if w.pipelined != nil {
+		w.pipelined.Sent(w.requestID)
 	}
 	select {
 	case <-w.done:

@@ -19,6 +19,7 @@ import (
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/inorder"
 	"github.com/kringdb/kring/internal/jsontext"
+	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -251,6 +252,7 @@ func (b *batch) taskOf(text []byte, memory *core.Charge, first, taken chan struc
 		err = errPrefixOptions
 	default:
 		task.Key, task.Alone = string(op.key), op.kind == client.OpDeletePrefix
+		task.Pipelined = op.isSingleWrite()
 	}
 	task.Run = func(ctx context.Context) (answer batchAnswer) {
 		defer memory.Close()
@@ -265,11 +267,17 @@ func (b *batch) taskOf(text []byte, memory *core.Charge, first, taken chan struc
 	return task
 }
 
+// isSingleWrite reports whether the line is one write of the client. A part of a tree takes several.
+func (op *lineOp) isSingleWrite() bool {
+	isPart := len(op.options) > 0 && tree.IsPart(client.AskedBy(op.options...).Attributes.ContentType)
+	return op.kind != client.OpGet && op.kind != client.OpDeletePrefix && !isPart
+}
+
 // runLine runs a line. A get reads ahead if the gateway can spare the memory, and otherwise once first is closed.
 func (b *batch) runLine(ctx context.Context, number uint64, op *lineOp, first <-chan struct{}) (answer batchAnswer) {
 	defer b.observe(op, &answer, time.Now())
 	if op.kind != client.OpGet {
-		return b.runInTurn(ctx, number, op)
+		return inorder.Pipeline(ctx, func() batchAnswer { return b.runInTurn(ctx, number, op) })
 	}
 	read := func(ctx context.Context) (batchAnswer, int, error) {
 		a := b.runInTurn(ctx, number, op)
@@ -302,7 +310,7 @@ func (b *batch) runInTurn(ctx context.Context, number uint64, op *lineOp) batchA
 	r := admission.Request{Caller: b.turns, Cost: admission.Cost(1, len(op.value))}
 	ticket, err := b.server.core.Admission.Enter(ctx, op.kind != client.OpGet, r)
 	if err != nil {
-		return failedLine(number, kverr.As(err), op.kind == client.OpGet)
+		return failedLine(number, inorder.Refusal(ctx, kverr.As(err)), op.kind == client.OpGet)
 	}
 	defer ticket.Leave()
 	return b.run(ctx, number, op)
@@ -322,7 +330,7 @@ func (b *batch) run(ctx context.Context, number uint64, op *lineOp) batchAnswer 
 	if b.idempotency != "" && op.kind != client.OpGet {
 		op.options = append(op.options, client.Once(b.idempotency+"/"+strconv.FormatUint(number, 10)))
 	}
-	if !op.allowed { // a second read does not count against the token's rate
+	if !op.allowed { // a second run does not count against the token's rate
 		if err := mayRunNext(b.caller, op); err != nil {
 			return failedLine(number, kverr.As(err), false)
 		}

@@ -281,9 +281,12 @@ type Request struct {
 	Near bool `protobuf:"varint,102,opt,name=near,proto3" json:"near,omitempty"`
 	// get, head: the node is the primary in the sender's zone, and would answer this read as a follower too. It only affects how the
 	// node counts its load.
-	InZone        bool `protobuf:"varint,89,opt,name=in_zone,json=inZone,proto3" json:"in_zone,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	InZone bool `protobuf:"varint,89,opt,name=in_zone,json=inZone,proto3" json:"in_zone,omitempty"`
+	// Mutations: the node returns CONFLICT unless this request is among the newest in the partition's log. A sender can
+	// thus keep the order of its writes without waiting for their answers. Absent: none. From cluster level 14 on.
+	AfterRequestId []byte `protobuf:"bytes,103,opt,name=after_request_id,json=afterRequestId,proto3" json:"after_request_id,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
@@ -503,6 +506,13 @@ func (x *Request) GetInZone() bool {
 		return x.InZone
 	}
 	return false
+}
+
+func (x *Request) GetAfterRequestId() []byte {
+	if x != nil {
+		return x.AfterRequestId
+	}
+	return nil
 }
 
 // Attributes are stored with a value and returned with it.
@@ -2207,7 +2217,7 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\brequests\x18\x01 \x03(\v2\x11.kring.v1.RequestR\brequests\"g\n" +
 	"\rBatchResponse\x120\n" +
 	"\tresponses\x18\x01 \x03(\v2\x12.kring.v1.ResponseR\tresponses\x12$\n" +
-	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\x97\t\n" +
+	"\x0ewaits_for_disk\x18\x02 \x01(\bR\fwaitsForDisk\"\xc1\t\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1c\n" +
 	"\x02op\x18\x02 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x1c\n" +
@@ -2241,7 +2251,8 @@ const file_kring_v1_data_proto_rawDesc = "" +
 	"\aguarded\x18d \x01(\bR\aguarded\x12\x14\n" +
 	"\x05fence\x18e \x01(\x04R\x05fence\x12\x12\n" +
 	"\x04near\x18f \x01(\bR\x04near\x12\x17\n" +
-	"\ain_zone\x18Y \x01(\bR\x06inZone\x1a\x94\x02\n" +
+	"\ain_zone\x18Y \x01(\bR\x06inZone\x12(\n" +
+	"\x10after_request_id\x18g \x01(\fR\x0eafterRequestId\x1a\x94\x02\n" +
 	"\x04Part\x12\x1c\n" +
 	"\x02op\x18\x01 \x01(\x0e2\f.kring.v1.OpR\x02op\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
