@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/internal/flow"
 )
 
 // network connects the members of a test cluster.
@@ -27,7 +29,7 @@ func (loopback) listen(t testing.TB, _ string) net.Listener {
 
 func (loopback) dialOptions(string) []grpc.DialOption { return nil }
 
-func (loopback) dialer(string) func(context.Context, string) (net.Conn, error) { return dialTCP }
+func (loopback) dialer(string) func(context.Context, string) (net.Conn, error) { return flow.TCP() }
 
 // clientHost is the host of all clients.
 const clientHost = "client"
