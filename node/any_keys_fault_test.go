@@ -77,6 +77,15 @@ func (s *trappedStore) reach(at moment, op entry.Op) {
 	}
 }
 
+func (s *trappedStore) Start(onSynced func(store.Position, error)) {
+	s.Store.Start(func(position store.Position, err error) {
+		if release := s.cluster.heldSyncs.Load(); release != nil {
+			<-*release
+		}
+		onSynced(position, err)
+	})
+}
+
 func (s *trappedStore) Append(records []entry.Record) store.Position {
 	for i := range records {
 		var e entry.Entry
@@ -113,6 +122,8 @@ type trapped struct {
 	full atomic.Value  // the ID of a node whose disk is nearly full
 	free atomic.Uint64 // bytes, of every disk
 	room atomic.Bool   // that disk still has half of its reserve
+
+	heldSyncs atomic.Pointer[chan struct{}] // no store reports a sync until the channel is closed
 }
 
 func withTraps(t *testing.T, settings ring.Settings, f func(t *testing.T, c *trapped)) {
