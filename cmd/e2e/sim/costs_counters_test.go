@@ -5,7 +5,6 @@ package sim
 import (
 	"reflect"
 	"runtime"
-	"runtime/metrics"
 	"strings"
 	"sync/atomic"
 	"testing/synctest"
@@ -35,8 +34,8 @@ func (m *costMeter) counters() (c costs) {
 		}
 	}
 	runtime.ReadMemStats(&after)
-	c[costAllocated] = float64(before.TotalAlloc - ownAllocations.Load())
-	ownAllocations.Add(after.TotalAlloc - before.TotalAlloc)
+	c[costAllocated] = float64(before.TotalAlloc - m.ownAllocations)
+	m.ownAllocations += after.TotalAlloc - before.TotalAlloc
 	return c
 }
 
@@ -134,29 +133,10 @@ func (f countingFile) ReadAt(b []byte, offset int64) (int, error) {
 
 func (f countingFile) Write(b []byte) (int, error) {
 	f.written.Add(int64(len(b)))
-	defer excludeAllocations(allocatedBytes())
 	return f.File.Write(b)
 }
 
 func (f countingFile) WriteAt(b []byte, offset int64) (int, error) {
 	f.written.Add(int64(len(b)))
-	defer excludeAllocations(allocatedBytes())
 	return f.File.WriteAt(b, offset)
-}
-
-// ownAllocations is the bytes that the counters and the files in memory have allocated.
-var ownAllocations atomic.Uint64
-
-// allocatedBytes is cheaper than runtime.ReadMemStats, but counts only large objects at once.
-func allocatedBytes() uint64 {
-	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-	metrics.Read(sample)
-	return sample[0].Value.Uint64()
-}
-
-func excludeAllocations(since uint64) {
-	const largeObject = 32 << 10
-	if bytes := allocatedBytes() - since; bytes > largeObject {
-		ownAllocations.Add(bytes)
-	}
 }

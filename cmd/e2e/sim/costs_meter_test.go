@@ -28,12 +28,13 @@ type costSection struct {
 // costMeter measures the rows of a section.
 type costMeter struct {
 	*cluster
-	caller    *process // runs on the gateway's machine
-	client    *client.Client
-	tags      [3]string // hash tags whose primaries are n1, n2 and n1
-	dataBytes int       // the keys and values below dataPrefix
-	serial    int       // makes keys unique
-	stores    map[*server]*nodeStore
+	caller         *process // runs on the gateway's machine
+	client         *client.Client
+	tags           [3]string // hash tags whose primaries are n1, n2 and n1
+	dataBytes      int       // the keys and values below dataPrefix
+	serial         int       // makes keys unique
+	stores         map[*server]*nodeStore
+	ownAllocations uint64 // bytes that reading the counters has allocated
 }
 
 const (
