@@ -474,9 +474,12 @@ func (s *scan) cutShort(sources []*scanSource, parts []scanPart) bool {
 	return false
 }
 
-// dropCharged drops the answers that hold memory, and returns their indexes. If waiting listings kept theirs, the
+// dropCharged drops the answers that hold scarce memory, and returns their indexes. If waiting listings kept theirs, the
 // running ones would get tiny answers, each of which costs a seek in all partitions.
 func (s *scan) dropCharged(parts []scanPart) (dropped []int) {
+	if b := s.memory.budget; b == nil || b.Used() <= b.Limit()/4 {
+		return nil
+	}
 	for i := range parts {
 		if parts[i].held > 0 {
 			s.memory.add(-parts[i].held)

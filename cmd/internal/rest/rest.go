@@ -264,7 +264,8 @@ func (c *Client) send(ctx context.Context, base *url.URL, r Request) (response *
 	}
 	if progress.IsJob(ctx) {
 		request.Header.Set(progress.Header, "true")
-		if len(r.Body) > 0 {
+		const socketBuffer = 16 << 10
+		if len(r.Body) > socketBuffer { // net/http sends a wrapped body apart from its headers
 			request.Body = progress.Body(ctx, request.Body)
 		}
 	}
