@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/kringdb/kring/internal/stats"
 	"github.com/kringdb/kring/internal/testkit/golden"
 )
 
@@ -67,11 +68,7 @@ func TestCosts(t *testing.T) {
 		texts[i] = table.sections[section.name]
 		runs.Go(func() error {
 			t.Run(section.name, func(t *testing.T) {
-				o, err := simulate(t, 1, section.run)
-				require.NoError(t, err)
-				require.Empty(t, o.Violations, o.dir)
-				t.Logf("%.0f simulated s, %.1f s of CPU time", o.Simulated.Seconds(), o.cpu.Seconds())
-				updated := fmt.Sprintf("%s: %s\n\n%s", section.name, section.title, formatCosts(o.Costs, parseCosts(texts[i])))
+				updated := section.update(t, texts[i])
 				if !golden.Rewriting() {
 					assert.Equal(t, texts[i], updated, "if the new costs are intended, run make costs, and commit the file")
 				}
@@ -84,6 +81,30 @@ func TestCosts(t *testing.T) {
 	if !t.Failed() {
 		golden.Compare(t, costsFile, table.head+sectionMark+strings.Join(texts, sectionMark))
 	}
+}
+
+// update measures a section, and returns its new text. The order of goroutines varies, so a figure changes only if the
+// median of three runs confirms it.
+func (s costSection) update(t *testing.T, recorded string) string {
+	measure := func() []costRow {
+		o, err := simulate(t, 1, s.run)
+		require.NoError(t, err)
+		require.Empty(t, o.Violations, o.dir)
+		t.Logf("%.0f simulated s, %.1f s of CPU time", o.Simulated.Seconds(), o.cpu.Seconds())
+		return o.Costs
+	}
+	rows := measure()
+	text := func() string { return fmt.Sprintf("%s: %s\n\n%s", s.name, s.title, formatCosts(rows, parseCosts(recorded))) }
+	if recorded == "" || text() == recorded {
+		return text()
+	}
+	second, third := measure(), measure()
+	for i := range rows {
+		for column, first := range &rows[i].Costs {
+			rows[i].Costs[column] = stats.Median([]float64{first, second[i].Costs[column], third[i].Costs[column]})
+		}
+	}
+	return text()
 }
 
 const sectionMark = "\n== "
