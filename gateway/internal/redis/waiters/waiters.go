@@ -121,6 +121,7 @@ func (ws *Set[C]) Join(w *Waiter[C], seen uint64) error {
 	if len(ws.keys)+len(w.keys) > maxAwaitedKeys {
 		return kverr.Newf(kverr.ValueTooLarge, "the clients of a gateway may wait for at most %d keys: use more gateways", maxAwaitedKeys)
 	}
+	ws.count.Add(1) // Any reads the count without the lock, so it must rise before a poke starts an attempt.
 	w.places, w.missed, w.leaving = make(map[*awaited]*list.Element, len(w.keys)), false, false
 	for _, key := range w.keys {
 		a := ws.await(key)
@@ -135,7 +136,6 @@ func (ws *Set[C]) Join(w *Waiter[C], seen uint64) error {
 			a.poke()
 		}
 	}
-	ws.count.Add(1)
 	return nil
 }
 

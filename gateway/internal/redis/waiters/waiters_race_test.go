@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"log/slog"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -109,5 +110,32 @@ func TestRacePushDuringAnAttempt(t *testing.T) {
 		require.Equal(t, 1, s.attempts(), "the second attempt has passed the waiter")
 		s.Release(s.Claim(new(int), "k", nil, false))
 		require.Zero(t, s.attempts())
+	})
+}
+
+// hookedContext calls hook when a context is derived from it.
+type hookedContext struct {
+	context.Context //nolint:containedctx // It wraps a context.
+	hook            func()
+}
+
+func (c hookedContext) Done() <-chan struct{} {
+	c.hook()
+	return c.Context.Done()
+}
+
+// While Join starts the watch of its second key, the attempt for the first one may begin. That attempt takes no lock
+// and does nothing if the Set seems empty.
+func TestRaceAttemptBeginsDuringTheJoin(t *testing.T) {
+	withHeldSet(t, func(t *testing.T, s *heldSet) {
+		s.Leave(join(t, s.Set, "earlier", false))
+		s.report(client.ChangePut)
+		s.ctx = hookedContext{s.ctx, sync.OnceFunc(func() {
+			if s.Len() == 0 { // Otherwise the attempt waits for the lock, and so would Wait.
+				synctest.Wait()
+			}
+		})}
+		require.NoError(t, s.Join(NewWaiter("w", []string{"k", "other"}, false), 0))
+		require.Equal(t, 1, s.attempts())
 	})
 }
