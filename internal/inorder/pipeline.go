@@ -17,6 +17,10 @@ import (
 // must arrive while the primary still remembers their request IDs.
 const maxPipelined = 16
 
+// serialAfterFailure is how many writes run one at a time after a failed early attempt. In a replayed batch, no write is
+// logged, so every early attempt would be in vain.
+const serialAfterFailure = 8 * maxPipelined
+
 // predecessor is the previous task of a key. The zero value stands for none.
 type predecessor struct {
 	done  chan struct{}
@@ -45,8 +49,9 @@ type Write struct {
 	// InDoubt is set if the early attempt may have been logged. The second run must then be a retry of that attempt.
 	InDoubt *Attempt
 
-	previous predecessor // is set while the write is early
-	deferred bool
+	previous   predecessor // is set while the write is early
+	deferred   bool
+	serialLeft uint8 // counts down serialAfterFailure
 
 	ready    sync.WaitGroup // ends when the write is sent or done; the fields below are then constant
 	request  [16]byte
@@ -95,6 +100,12 @@ func (w *Write) begin(previous predecessor) {
 		}
 	}
 	previous.wait()
+	if p := previous.write; p != nil {
+		w.serialLeft = max(p.serialLeft, 1) - 1
+		if p.deferred && p.position > 1 {
+			w.serialLeft = serialAfterFailure
+		}
+	}
 }
 
 func (w *Write) awaitPrevious() {
@@ -120,7 +131,7 @@ func (w *Write) After() []byte {
 
 // Sent lets the next write of the key start, because this one has its place in a stream. Only the first call counts.
 func (w *Write) Sent(request [16]byte) {
-	if w.position > 0 {
+	if w.position > 0 || w.serialLeft > 0 {
 		return
 	}
 	w.request, w.position = request, 1

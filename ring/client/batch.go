@@ -103,8 +103,9 @@ var errDeferred = kverr.New(kverr.Conflict, "the write must wait for the previou
 
 // writeInBatch is askPrimary for a write that may overlap with the previous and the next write of its key.
 func (c *Client) writeInBatch(ctx context.Context, q *call, w *waiter, write *inorder.Write) (*kringv1.Response, error) {
-	// Larger values may take different streams, and would overtake each other.
-	if q.condition == nil && w.bytes < c.pool.limits.mediumValue() && c.HasLevel(role.PipelineLevel) {
+	// Larger values may take different streams, and would overtake each other. A touch logs a value of any size.
+	small := w.bytes < c.pool.limits.mediumValue() && q.op != kringv1.Op_OP_TOUCH
+	if q.condition == nil && small && c.HasLevel(role.PipelineLevel) {
 		w.pipelined = write
 	}
 	if first := write.InDoubt; first != nil {
