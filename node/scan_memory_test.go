@@ -1,12 +1,18 @@
 package node
 
 import (
+	"context"
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/admission"
+	"github.com/kringdb/kring/internal/testkit/bubble"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -76,6 +82,15 @@ func TestALargePageWaitsForItsSlotWithoutMemory(t *testing.T) {
 	}
 }
 
+func TestAPageWithoutASlotReadsNoKeys(t *testing.T) {
+	cl := newCluster(t, 3, anyKeys).client()
+	putEqualValues(t, cl, 1500, make([]byte, 2000))
+	ctx := admission.WithCostly(t.Context(), func() bool { return false })
+	got, err := list(ctx, cl, client.Range{Values: true, Limit: 10_001})
+	require.ErrorContains(t, err, "no slot")
+	require.Empty(t, got)
+}
+
 // The values show which read of the stores has found them.
 func TestALongListingWithSmallAnswersReadsEachStoreOnce(t *testing.T) {
 	const keys = 900
@@ -95,4 +110,32 @@ func TestALongListingWithSmallAnswersReadsEachStoreOnce(t *testing.T) {
 		}
 		require.Equal(t, keys, listed)
 	}
+}
+
+func TestVirtualAPageTakesASlotBeforeItRetries(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		v := newVirtual(t, 3, anyKeys)
+		var code atomic.Int32
+		cl := v.client(grpc.WithChainUnaryInterceptor(func(
+			ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker,
+			opts ...grpc.CallOption,
+		) error {
+			if scan, ok := req.(*kringv1.ScanRequest); ok && len(scan.Listings) > 0 {
+				return kverr.ToGRPC(kverr.New(kverr.Code(code.Load()), "the shared request fails"))
+			}
+			return call(ctx, method, req, reply, cc, opts...)
+		}))
+		v.healthy()
+		slots := func(failure kverr.Code, limit int) (taken int) {
+			code.Store(int32(failure))
+			ctx := admission.WithCostly(t.Context(), func() bool { taken++; return true })
+			_, err := list(ctx, cl, client.Range{Limit: limit})
+			require.NoError(t, err)
+			return taken
+		}
+		require.Equal(t, 1, slots(kverr.Deadline, 1000))
+		require.Equal(t, 1, slots(kverr.Busy, 1000))
+		require.Equal(t, 1, slots(kverr.Unavailable, 10_000))
+		require.Zero(t, slots(kverr.Unavailable, 10))
+	})
 }

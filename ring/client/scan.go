@@ -308,7 +308,7 @@ func (s *scan) fill(ctx context.Context) error {
 		changed := s.client.cachedRing.Changed()
 		failure, began := s.place(), time.Now()
 		if err := s.read(ctx); err != nil {
-			if !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
+			if err == errNoSlot || !kverr.Retryable(err.Code) && err.Code != kverr.NotPrimary {
 				return err
 			}
 			failure = err
@@ -389,6 +389,9 @@ func (s *scan) newSourceID() uint64 {
 	return rand.Uint64()
 }
 
+// errNoSlot ends a listing at once. A retry would run it without a slot, for a caller that has already refused it.
+var errNoSlot = kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
+
 // read asks all hungry sources at the same time. The partitions that fail become loose.
 func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 	hungry := s.hungry()
@@ -397,10 +400,10 @@ func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 	}
 	shared := s.queue != nil && !s.queue.older.Load()
 	parts, alone := s.askShared(ctx, hungry)
-	if shared && admission.QueuesCostly(ctx) && (len(alone) > 0 || s.cutShort(hungry, parts)) {
+	if shared && admission.QueuesCostly(ctx) && (len(alone) > 0 || s.mayBeCostly(hungry, parts)) {
 		alone = append(alone, s.dropCharged(parts)...)
 		if !admission.AwaitCostly(ctx) {
-			return kverr.New(kverr.Canceled, "the caller has no slot for a costly listing")
+			return errNoSlot
 		}
 		s.memory.share = pageRoomShare
 	}
@@ -429,7 +432,8 @@ func (s *scan) read(ctx context.Context) (failure *kverr.Error) {
 func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []scanPart, alone []int) {
 	var group *scanGroup
 	var index int
-	exports := s.values && s.ahead != nil && s.memory.budget != nil // it may keep its answers for long
+	// Unlike a page, an export may keep its answers for long.
+	exports := s.values && s.ahead != nil && s.memory.budget != nil && !admission.QueuesCostly(ctx)
 	if s.queue != nil {
 		listings := make([]*kringv1.ScanRequest_Listing, len(sources))
 		for i, src := range sources {
@@ -464,10 +468,14 @@ func (s *scan) askShared(ctx context.Context, sources []*scanSource) (parts []sc
 	return parts, alone
 }
 
-// cutShort reports whether an answer has ended by its size. The listing is then costly, however cheap that answer was.
-func (s *scan) cutShort(sources []*scanSource, parts []scanPart) bool {
+// mayBeCostly reports whether the first answers fail to show that a listing is cheap. An answer that has ended by its
+// size is only a part of the work, and a request that has failed is repeated alone.
+func (s *scan) mayBeCostly(sources []*scanSource, parts []scanPart) bool {
 	for i, src := range sources {
-		if parts[i].more && len(parts[i].items) < s.share(src) {
+		err := parts[i].err
+		overloaded := err != nil && (err.Code == kverr.Deadline || err.Code == kverr.Busy)
+		cutShort := parts[i].more && len(parts[i].items) < s.share(src)
+		if cutShort || overloaded || err != nil && mayBeBulk(s.values, s.limit) {
 			return true
 		}
 	}

@@ -74,7 +74,9 @@ func TestSmallAnswersCostNoMoreSeeks(t *testing.T) {
 			if in.Reverse {
 				slices.Reverse(all)
 			}
-			require.Equal(t, s.keys, all)
+			require.True(t, slices.EqualFunc(s.keys, all, func(a, b store.ScannedKey) bool {
+				return slices.Equal(a.Key, b.Key)
+			}))
 			require.Equal(t, 3, s.seeks)
 			require.Zero(t, r.buffers.reserved)
 		}
