@@ -119,8 +119,17 @@ func appendPageString[T string | []byte](text []byte, s T) []byte {
 	text = append(text, '"')
 	from := 0
 	for i := 0; i < len(s); i++ {
+		for ; i+8 < len(s); i += 8 { // A large page passes here twice, and few of its bytes need an escape.
+			b, plain := s[i:i+8], &plainInPage
+			if plain[b[0]]&plain[b[1]]&plain[b[2]]&plain[b[3]]&plain[b[4]]&plain[b[5]]&plain[b[6]]&plain[b[7]] == 0 {
+				break
+			}
+		}
+		for i+1 < len(s) && plainInPage[s[i]] == 1 {
+			i++
+		}
 		c := s[i]
-		if plainInPage[c] {
+		if plainInPage[c] == 1 {
 			continue
 		}
 		escape, length := pageEscapes[c], 1
@@ -138,12 +147,15 @@ func appendPageString[T string | []byte](text []byte, s T) []byte {
 // lineEndsLead is the first of the three bytes of U+2028 and U+2029.
 const lineEndsLead = 0xe2
 
-// pageEscapes has what encoding/json writes for the ASCII characters that it escapes.
-var plainInPage, pageEscapes = func() (plain [256]bool, escapes [256]string) {
+// pageEscapes has what encoding/json writes for the ASCII characters that it escapes. plainInPage is 1 for the
+// bytes that never begin an escape.
+var plainInPage, pageEscapes = func() (plain [256]byte, escapes [256]string) {
 	for c := range plain {
-		plain[c] = c != lineEndsLead
+		if c != lineEndsLead {
+			plain[c] = 1
+		}
 		if quoted, err := json.Marshal(string(rune(c))); c < utf8.RuneSelf && err == nil && len(quoted) > len(`"c"`) {
-			plain[c], escapes[c] = false, string(quoted[1:len(quoted)-1])
+			plain[c], escapes[c] = 0, string(quoted[1:len(quoted)-1])
 		}
 	}
 	return plain, escapes
