@@ -50,7 +50,7 @@ func Report(ctx context.Context) {
 	}
 }
 
-// WithTimeout returns a context that is canceled with the cause context.DeadlineExceeded after timeout without a report.
+// WithTimeout returns a context that ends with the cause context.DeadlineExceeded after timeout without a report.
 func WithTimeout(ctx context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })

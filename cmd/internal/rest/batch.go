@@ -134,8 +134,8 @@ func interruptedAfter(ctx context.Context, last error) error {
 // takeError is an error of the caller's function.
 type takeError struct{ error }
 
-// exportOnce returns the last line that it has taken. It is sure that the stream is complete only if the gateway says so,
-// because a proxy may end a cut answer like a complete one. Otherwise, Export asks for further keys until there are none.
+// exportOnce returns the last line that it has taken. It is sure that the stream is complete only if the gateway says
+// so, because a proxy may end a cut answer like a complete one. Otherwise, Export asks for the rest.
 func (c *Client) exportOnce(ctx context.Context, query url.Values, take func([]byte) error) (last []byte, sure bool, err error) {
 	response, err := c.Do(ctx, Request{
 		Method: http.MethodGet, Path: api.KeysPath, Query: query, Header: http.Header{"Accept": {"application/x-ndjson"}},
@@ -163,7 +163,9 @@ func (c *Client) exportOnce(ctx context.Context, query url.Values, take func([]b
 			Retryable bool   `json:"retryable"`
 		}
 		if !isKeyLine(line) && json.Unmarshal(line, &end) == nil && end.Error != "" {
-			return last, false, &Problem{Detail: end.Error, Code: end.Code, Retryable: end.Retryable, Status: http.StatusServiceUnavailable}
+			return last, false, &Problem{
+				Detail: end.Error, Code: end.Code, Retryable: end.Retryable, Status: http.StatusServiceUnavailable,
+			}
 		}
 		if end.Complete {
 			return last, true, nil

@@ -55,7 +55,9 @@ func (s Store) Usage(ctx context.Context, prefix []byte, within [][]byte) (*krin
 
 // sized adds the pages to the size of each collection in a listing without values. It does not read beyond the
 // expected number of keys unless the caller continues.
-func (s Store) sized(ctx context.Context, items iter.Seq2[client.Item, error], expected int) iter.Seq2[client.Item, error] {
+func (s Store) sized(
+	ctx context.Context, items iter.Seq2[client.Item, error], expected int,
+) iter.Seq2[client.Item, error] {
 	return func(yield func(client.Item, error) bool) {
 		var waiting []client.Item // begins with a collection
 		for item, err := range items {

@@ -73,7 +73,8 @@ func within[T any](parent context.Context, p patient, what string, attempt func(
 	}
 	conflicts := 0
 	last := errors.New("the target is too slow, or does not answer")
-	for wait := (backoff.Backoff{Base: firstPause, Max: longestPause}); ctx.Err() == nil && moving.Err() == nil; backoff.Pause(ctx, wait.Next()) {
+	wait := backoff.Backoff{Base: firstPause, Max: longestPause}
+	for ; ctx.Err() == nil && moving.Err() == nil; backoff.Pause(ctx, wait.Next()) {
 		done := make(chan result, 1)
 		go func() {
 			value, err := attempt(moving)

@@ -178,10 +178,12 @@ func backupRoute[T any, Request interface {
 	}
 }
 
-// withBackupTimeout returns the context of a call. A read of data may outlast its timeout while the data arrives, if the
-// client accepts the status 102 as a report of progress. Some proxies mishandle that status, so the gateway sends it only
-// when most of the timeout has passed. The caller must call end before it answers.
-func withBackupTimeout(ctx context.Context, x *exchange.Exchange, timeout time.Duration) (_ context.Context, end func()) {
+// withBackupTimeout returns the context of a call. A read of data may outlast its timeout while the data arrives, if
+// the client accepts the status 102 as a report of progress. Some proxies mishandle that status, so the gateway sends
+// it only when most of the timeout has passed. The caller must call end before it answers.
+func withBackupTimeout(
+	ctx context.Context, x *exchange.Exchange, timeout time.Duration,
+) (_ context.Context, end func()) {
 	path := x.Request.URL.Path
 	readsData := path == api.BackupPagePath || path == api.BackupLogsPath
 	if !readsData || !x.WantsProgress() || !x.Request.ProtoAtLeast(1, 1) {
