@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -16,7 +17,8 @@ import (
 // catches up in the middle of its listing.
 func TestRaceKeysChangeDuringThePresentState(t *testing.T) {
 	for name, op := range map[string]client.Op{
-		"put": {}, "delete": {Kind: client.OpDelete}, "touch": {Kind: client.OpTouch, Options: []client.Option{client.TTL(time.Hour)}},
+		"put": {}, "delete": {Kind: client.OpDelete},
+		"touch": {Kind: client.OpTouch, Options: []client.Option{client.TTL(time.Hour)}},
 	} {
 		for _, pause := range []time.Duration{0, 6 * time.Second} {
 			t.Run(fmt.Sprint(name, " ", pause), func(t *testing.T) {
@@ -93,5 +95,27 @@ func TestRaceFeedWakesAfterTheApply(t *testing.T) {
 			w.expect("put k")
 			require.Less(t, time.Since(applied), 10*time.Millisecond)
 		}
+	})
+}
+
+func TestRaceWatchEndsWithItsExactPosition(t *testing.T) {
+	withRace(t, 1, func(t *testing.T, c *raceCluster) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var at client.Position
+		for batch, err := range c.cl.WatchBatches(ctx, client.Range{}, client.WatchOptions{}) {
+			require.True(t, err == nil || ctx.Err() != nil, "%v", err)
+			for _, change := range batch {
+				at = change.Position
+				if change.Kind == client.ChangeSynced {
+					mustPut(t, c.cl, "first", "")
+				}
+				if change.Kind == client.ChangePut {
+					cancel()
+				}
+			}
+		}
+		mustPut(t, c.cl, "second", "")
+		startWatch(t, c.cl, client.Range{}, client.WatchOptions{Since: at}).expect("put second", "synced")
 	})
 }

@@ -230,6 +230,8 @@ func TestRaceFenceClosesDuringAWrite(t *testing.T) {
 		require.NoError(t, write(1, 2), "the retry of an applied write gets its answer")
 		require.Equal(t, kverr.ReadOnly, kverr.CodeOf(write(2, 1)))
 		require.Equal(t, kverr.ReadOnly, kverr.CodeOf(write(2, 2)))
+		_, err := c.cl.Atomic(t.Context(), puts("2", raceKey))
+		require.ErrorIs(t, err, client.ErrReadOnly)
 		c.makePrimary(c.n2, 0) // Its partition map does not have the fence.
 		require.ErrorContains(t, errorOf(c.incrementAt(t.Context(), c.n2, 3, 1)), "read-only")
 		require.Equal(t, []string{"1"}, valuesOf(t, c.cl, raceKey))
@@ -260,6 +262,11 @@ func TestRaceFrameArrivesAfterTheEndOfItsStream(t *testing.T) {
 		require.True(t, s.handleUnlessEnded(&kringv1.BatchRequest{}))
 		require.NoError(t, s.finish())
 		require.False(t, s.handleUnlessEnded(&kringv1.BatchRequest{}))
+		s.close()
+		require.Error(t, s.finish(), "the stream may have dropped answers")
+
+		c.n1.node.draining.Store(true)
+		require.ErrorContains(t, errorOf(c.incrementAt(t.Context(), c.n1, 1, 1)), "stopping")
 	})
 }
 
@@ -269,7 +276,9 @@ type growingStore struct {
 	size int
 }
 
-func (s *growingStore) GetUpTo(_ ring.PartitionID, _ []byte, limit int) (v store.Value, size int, found bool, _ error) {
+func (s *growingStore) GetUpTo(
+	_ ring.PartitionID, _ []byte, limit int,
+) (v store.Value, size int, found bool, _ error) {
 	s.size = min(2*s.size, 8*cold.FreeBytes)
 	if s.size <= limit {
 		v.Value = make([]byte, s.size)
@@ -279,10 +288,33 @@ func (s *growingStore) GetUpTo(_ ring.PartitionID, _ []byte, limit int) (v store
 
 func TestRaceValueGrowsDuringAColdRead(t *testing.T) {
 	withColdNode(t, 1, 1500, func(t *testing.T, c *coldNode) {
-		growing, claim := &growingStore{c.node.diskReads.store, cold.FreeBytes}, c.node.diskReads.disk.Claim(replica.MaxReadBytes)
+		growing := &growingStore{c.node.diskReads.store, cold.FreeBytes}
+		claim := c.node.diskReads.disk.Claim(replica.MaxReadBytes)
 		defer claim.Release()
 		v, _, err := claimingStore{sized: growing, claim: claim}.Get(0, raceKey)
 		require.NoError(t, err)
 		require.Equal(t, growing.size, len(v.Value))
 	})
+}
+
+func TestRaceDecisionArrivesAfterARestore(t *testing.T) {
+	withRace(t, 1, func(t *testing.T, c *raceCluster) {
+		c.pass(time.Second)
+		n, epoch := c.n1.node, c.epoch(0)
+		records(t, n, &kringv1.GetRecordsRequest{TablesAbove: 1000, ClusterId: "test"})
+		c.fabric.setCut("n2", "n1", true)
+		defer c.fabric.setCut("n2", "n1", false)
+		n.engine.step(&replica.Release{Epoch: ring.Epoch(epoch)})
+		await.Until(t, "the old coordinator decides", func() bool { return c.epoch(0) > epoch })
+		synctest.Wait()
+		require.Equal(t, epoch, records(t, n, &kringv1.GetRecordsRequest{}).GetConfigurations()[0].GetEpoch())
+	})
+}
+
+func TestRaceOnlyACurrentMapDropsAStrayCopy(t *testing.T) {
+	n, now := new(Node), time.Now()
+	n.heard.Store(&heard{at: now, version: 7})
+	require.True(t, n.inTouch(&ring.Table{Version: 7}, now))
+	require.False(t, n.inTouch(&ring.Table{Version: 6}, now))
+	require.False(t, n.inTouch(&ring.Table{Version: 7}, now.Add(2*inTouchAfter)))
 }

@@ -18,7 +18,8 @@ import (
 // scanClient returns a client that passes each of its scans to around, which must call send.
 func (c *raceCluster) scanClient(around func(req *kringv1.ScanRequest, send func())) *client.Client {
 	return c.client(grpc.WithChainUnaryInterceptor(func(
-		ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption,
+		ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker,
+		opts ...grpc.CallOption,
 	) (err error) {
 		send := func() { err = call(ctx, method, req, reply, cc, opts...) }
 		if scan, ok := req.(*kringv1.ScanRequest); ok {
@@ -82,6 +83,7 @@ func TestRacePartialAnswerOfAListing(t *testing.T) {
 		}
 		require.Len(t, scan(&kringv1.ScanRequest{Partial: true}).GetItems(), 1)
 		require.Empty(t, scan(&kringv1.ScanRequest{}).GetItems(), "the client does not know partial answers")
+		require.LessOrEqual(t, scan(&kringv1.ScanRequest{Partial: true, Count: true}).GetCount(), uint64(1))
 		folders := scan(&kringv1.ScanRequest{Partial: true, Separator: []byte("/")})
 		require.True(t, folders.GetMore() || len(folders.GetItems()) == 1, "the other partition has the folder too")
 	})

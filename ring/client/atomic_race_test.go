@@ -25,8 +25,8 @@ type modelNode struct {
 	before    func(r *kringv1.Request) *kringv1.Response
 }
 
-// modelKeys has two keys in each of two partitions.
-var modelKeys = []string{"{a}1", "{a}2", "{c}1", "{c}2"}
+// modelKeys has two keys in each of three partitions.
+var modelKeys = []string{"{a}1", "{a}2", "{c}1", "{c}2", "{d}1", "{d}2"}
 
 func newModelNode(value string) *modelNode {
 	m := &modelNode{values: map[string]string{}, changedAt: map[string]uint64{}}
@@ -85,7 +85,8 @@ func sharesTag(r *kringv1.Request, key string) bool {
 // forEachChange passes each key with each kind of change, as the values that the key has in turn.
 func forEachChange(t *testing.T, test func(t *testing.T, key int, values []string)) {
 	for name, values := range map[string][]string{
-		"overwritten": {"old", "new"}, "deleted": {"old", ""}, "created": {"", "new"}, "created and deleted": {"", "new", ""},
+		"overwritten": {"old", "new"}, "deleted": {"old", ""}, "created": {"", "new"},
+		"created and deleted": {"", "new", ""},
 	} {
 		for i, key := range modelKeys {
 			t.Run(key+" "+name, func(t *testing.T) { test(t, i, values) })
@@ -116,8 +117,8 @@ func TestRaceReadRepeatsAfterAnyChangeBetweenItsRounds(t *testing.T) {
 	})
 }
 
-// The second try does not confirm the partition that has changed. Refusals hold up the other partition until a
-// transaction has written both, so an early read of the first one would return a part of that transaction.
+// The second try does not confirm the partition that has changed. Refusals hold up another partition until a
+// transaction has written all keys, so an early read of the first one would return a part of that transaction.
 func TestRaceUnconfirmedPartitionIsReadLast(t *testing.T) {
 	for _, hot := range []string{"{a}1", "{c}1"} {
 		for _, large := range []bool{false, true} {
@@ -127,7 +128,7 @@ func TestRaceUnconfirmedPartitionIsReadLast(t *testing.T) {
 				case sharesTag(r, hot) && !isGet(r):
 					changed = true
 					m.set("hot", hot)
-				case sharesTag(r, hot) || !isGet(r):
+				case !sharesTag(r, "{d}") || !isGet(r):
 				case large && oversized < 2: // The client tries both of its streams.
 					oversized++
 					return &kringv1.Response{Code: kverr.ValueTooLarge}
@@ -141,9 +142,25 @@ func TestRaceUnconfirmedPartitionIsReadLast(t *testing.T) {
 			}
 			got, err := m.read(t)
 			require.NoError(t, err)
-			require.Equal(t, []string{"new", "new", "new", "new"}, got, "hot: %s, large: %t", hot, large)
+			require.Equal(t, []string{"new"}, slices.Compact(got), "hot: %s, large: %t", hot, large)
 		}
 	}
+}
+
+// In each of the first tries, one partition changes. Only the last of those may go without a confirmation.
+func TestRaceLaterTryConfirmsAllOtherPartitions(t *testing.T) {
+	m, changes, reads := newModelNode("old"), []string{"{a}1", "{c}1", "{a}2"}, map[uint32]int{}
+	m.before = func(r *kringv1.Request) *kringv1.Response {
+		if try := reads[r.GetPartition()]; isGet(r) {
+			reads[r.GetPartition()]++
+		} else if try <= len(changes) && sharesTag(r, changes[try-1]) {
+			m.set("new", changes[try-1])
+		}
+		return nil
+	}
+	got, err := m.read(t)
+	require.NoError(t, err)
+	require.Equal(t, []string{"new", "new", "new", "old", "old", "old"}, got)
 }
 
 func TestRaceReadReturnsNoUnconfirmedValues(t *testing.T) {

@@ -34,7 +34,13 @@ func TestRaceCallerLeavesBetweenAttempts(t *testing.T) {
 func TestRaceCallOutlastsTheEncodingOfItsFrame(t *testing.T) {
 	moved := tableOf(1, &fakeNode{id: "n2"})
 	for name, end := range map[string]func(*script, *sending){
-		"canceled":  func(_ *script, q *sending) { q.cancel() },
+		"canceled": func(_ *script, q *sending) { q.cancel() },
+		"timed out": func(s *script, q *sending) {
+			s.stream.mu.Lock()
+			q.w.deadline, q.w.ownTime = time.Now(), true
+			s.stream.mu.Unlock()
+			s.stream.expire()
+		},
 		"withdrawn": func(s *script, _ *sending) { s.stream.withdraw(moved, time.Now()) },
 	} {
 		s := newScript(t)

@@ -69,7 +69,8 @@ func TestRaceLateAnswerCausesNoReset(t *testing.T) {
 	x := w.begin(Range{}, 0)
 	w.hub.admit()
 	missing := func(node ring.NodeID, after uint64) {
-		w.hub.receive(w.hub.feedTo(node), &kringv1.FeedResponse{Read: true, Runs: []*kringv1.FeedRun{{After: after, Missing: true}}})
+		w.hub.receive(w.hub.feedTo(node),
+			&kringv1.FeedResponse{Read: true, Runs: []*kringv1.FeedRun{{After: after, Missing: true}}})
 	}
 	missing("n1", 0) // The hub has not asked this node since the last partition map.
 	missing("n0", 0)

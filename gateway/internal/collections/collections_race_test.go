@@ -2,6 +2,7 @@ package collections
 
 import (
 	"context"
+	"iter"
 	"log/slog"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -50,7 +52,9 @@ type lateCommits struct {
 	before func()
 }
 
-func (l lateCommits) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
+func (l lateCommits) Atomic(
+	ctx context.Context, ops []client.Op, options ...client.Option,
+) ([]client.OpResult, error) {
 	l.before()
 	return l.calls.Atomic(ctx, ops, options...)
 }
@@ -99,4 +103,22 @@ func TestRaceResetRepeatsATreeThatWasReportedEarly(t *testing.T) {
 		}
 	}
 	require.Equal(t, []client.ChangeKind{client.ChangePut, client.ChangeReset, client.ChangePut}, kinds)
+}
+
+// failedOver has lost its frozen states.
+type failedOver struct{ *calls }
+
+func (failedOver) Scan(context.Context, client.Range) iter.Seq2[client.Item, error] {
+	return func(yield func(client.Item, error) bool) { yield(client.Item{}, client.ErrPreconditionFailed) }
+}
+
+func TestRaceFrozenStateEndsDuringARead(t *testing.T) {
+	m, config, page := newMemory(t, 1<<20), core.DefaultConfig(), tree.Page{Key: tree.NewName("k").PageKey(1)}
+	m.setString(page.Key, "present")
+	config.ID, config.Client, config.Logger = "g2", failedOver{(*calls)(m)}, slog.New(slog.DiscardHandler)
+	c, err := core.New(config)
+	require.NoError(t, err)
+	values, err := New(c).readFrozen(t.Context(), client.Range{Frozen: 1}, []tree.Page{page})
+	require.NoError(t, err)
+	require.Equal(t, []string{"present"}, values)
 }

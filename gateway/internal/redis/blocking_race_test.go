@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -78,7 +79,9 @@ func TestRaceWaiterTimesOutDuringItsCommit(t *testing.T) {
 // silentWatches holds back all events of watches.
 type silentWatches struct{ *memory }
 
-func (silentWatches) WatchBatches(ctx context.Context, _ client.Range, _ client.WatchOptions) iter.Seq2[[]*client.Change, error] {
+func (silentWatches) WatchBatches(
+	ctx context.Context, _ client.Range, _ client.WatchOptions,
+) iter.Seq2[[]*client.Change, error] {
 	return func(func([]*client.Change, error) bool) { <-ctx.Done() }
 }
 
@@ -101,4 +104,20 @@ func TestRaceAttemptPassesOnTheWaitersThatItHasNotServed(t *testing.T) {
 	for _, p := range peers {
 		p.requireNext("*[$many $job]")
 	}
+}
+
+// The commit of a pop that has not waited outlasts the command's time, and then meets a conflict.
+func TestRacePopRepeatsAfterALateConflict(t *testing.T) {
+	d := open(t, newMemory(), func(_ *core.Config, c *Config) { c.commandTimeout = time.Second })
+	p, other := d.dial(), open(t, d.store, unhurried).dial()
+	other.expect("rpush l a b => :2")
+	writing, release := d.store.holdWrite()
+	release = sync.OnceFunc(release)
+	defer release()
+	p.send([]string{"blpop", "l", "30"})
+	<-writing
+	d.awaitJobs("l", 0)
+	other.expect("lpop l => $a")
+	release()
+	p.requireNext("*[$l $b]")
 }

@@ -30,11 +30,13 @@ type partitioned struct {
 
 func (p *partitioned) Table() *ring.Table {
 	t := p.memory.Table()
-	t.Partitions = slices.Repeat(t.Partitions, 1024)
+	t.Partitions = slices.Repeat(t.Partitions, 256)
 	return t
 }
 
-func (p *partitioned) Atomic(ctx context.Context, ops []client.Op, options ...client.Option) ([]client.OpResult, error) {
+func (p *partitioned) Atomic(
+	ctx context.Context, ops []client.Op, options ...client.Option,
+) ([]client.OpResult, error) {
 	p.turn.Lock()
 	defer p.turn.Unlock()
 	return p.memory.Atomic(ctx, ops, options...)
@@ -63,6 +65,7 @@ func (r commandRace) run(t *testing.T, call int64) (answers [3]string, overlappe
 	second := open(t, store, trees, unhurried)
 	p, other, answered := d.dial(), second.dial(), make(chan string, 1)
 	require.NotContains(t, other.transact(r.setup), "-")
+	require.Equal(t, strings.HasSuffix(t.Name(), "tree"), store.ofTrees() > 0)
 	concurrent := sync.OnceFunc(func() {
 		store.intercept(nil)
 		answered <- other.transact(r.concurrent)
@@ -82,8 +85,9 @@ func (r commandRace) run(t *testing.T, call int64) (answers [3]string, overlappe
 }
 
 func TestRaceCommandsHaveASerialOrder(t *testing.T) {
-	const getBoth, copyAToB = "return{redis.call('get','a'),redis.call('get','b')}", "redis.call('set','b',redis.call('get','a'))"
-	longList := strings.Join(numbered("rpush a", 20, "element#"), " ")
+	const getBoth = "return{redis.call('get','a'),redis.call('get','b')}"
+	const copyAToB = "redis.call('set','b',redis.call('get','a'))"
+	longList := strings.Join(numbered("rpush a", 100, "element#"), " ")
 	for name, r := range map[string]commandRace{
 		"changed key":     {"set a 1", "append a x", "append a y", "get a"},
 		"created key":     {"ping", "setnx a 1", "setnx a 2", "get a"},
@@ -94,18 +98,20 @@ func TestRaceCommandsHaveASerialOrder(t *testing.T) {
 		"one pop":         {"rpush a x", "lmove a b left left", "lpop a", "llen b"},
 		"declared reads":  {"mset a 1 b 1", "eval " + getBoth + " 2 a b", "mset a 2 b 2", "ping"},
 		"other reads":     {"mset a 1 b 1", "eval " + getBoth + " 0", "mset a 2 b 2", "ping"},
-		"script error":    {"mset a 1 b 1", "eval assert(redis.call('get','a')==redis.call('get','b')) 0", "mset a 2 b 2", "ping"},
-		"write skew":      {"set a 1", "eval " + copyAToB + " 0", "set a 2; get b", "get b"},
-		"absent key":      {"ping", "exists a; set b 1", "set a 1; get b", "ping"},
-		"message":         {"set a 1", "append a x; publish c m", "append a y", "get a"},
-		"empty result":    {"ping", "sinterstore a none; set b 1", "set a 1; get b", "get a"},
-		"cached count":    {"pfadd a x", "pfcount a", "pfadd a y", "pfcount a"},
-		"changed tree":    {longList, "lrange a 0 -1", "lset a 0 x; lset a 19 y", "ping"},
-		"deleted tree":    {longList, "lrange a 0 -1", "del a", "ping"},
-		"replaced tree":   {longList, "lset a 9 x", "del a; " + longList, "lrange a 0 -1"},
-		"renamed tree":    {longList, "rename a b; lindex b 9", "lset a 9 x", "lrange b 0 -1"},
+		"script error": {"mset a 1 b 1", "eval assert(redis.call('get','a')==redis.call('get','b')) 0",
+			"mset a 2 b 2", "ping"},
+		"write skew":    {"set a 1", "eval " + copyAToB + " 0", "set a 2; get b", "get b"},
+		"absent key":    {"ping", "exists a; set b 1", "set a 1; get b", "ping"},
+		"message":       {"set a 1", "append a x; publish c m", "append a y", "get a"},
+		"empty result":  {"ping", "sinterstore a none; set b 1", "set a 1; get b", "get a"},
+		"cached count":  {"pfadd a x", "pfcount a", "pfadd a y", "pfcount a"},
+		"changed tree":  {longList, "lrange a 0 -1", "lset a 0 x; lset a 99 y", "ping"},
+		"deleted tree":  {longList, "lrange a 0 -1", "del a", "ping"},
+		"replaced tree": {longList, "lset a 9 x", "del a; " + longList, "lrange a 0 -1"},
+		"renamed tree":  {longList, "rename a b; lindex b 9", "lset a 9 x", "lrange b 0 -1"},
 		"refused write": {
-			"setrange a 1048575 x", "eval redis.call('set','b',type(redis.pcall('append','a','x'))) 0", "set a 1; get b", "mget a b",
+			"setrange a 1048575 x", "eval redis.call('set','b',type(redis.pcall('append','a','x'))) 0", "set a 1; get b",
+			"mget a b",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -181,16 +187,17 @@ func TestRaceWatchOfAKeyThatABulkTaskGuards(t *testing.T) {
 	}
 }
 
+const countManyKeys = "local n = 0 for i = 1, 2100 do n = n + redis.call('exists', i) end return n"
+
 // The last try of this task reads nothing, because the earlier ones have read all its keys.
 func TestRaceBulkReadSeesOneMoment(t *testing.T) {
-	const script = "local n = 0 for i = 1, 2100 do n = n + redis.call('exists', i) end return n"
 	store := newMemory()
 	p, other := open(t, store, unhurried).dial(), open(t, store).dial()
 	p.expect("set 1 x => +OK")
 	store.once(func(ops []client.Op) bool { return string(ops[len(ops)-1].Key) == "2100" }, func() {
 		other.expect("rename 1 2100 => +OK")
 	})
-	require.Equal(t, ":1", p.do("eval_ro", script, "0"))
+	require.Equal(t, ":1", p.do("eval_ro", countManyKeys, "0"))
 	p.expect("exists 2100 => :1")
 }
 
@@ -263,7 +270,8 @@ func TestRaceImportRenewsATreeThatIsBeingSwept(t *testing.T) {
 	for _, pages := range []uint64{2, 40} {
 		d, name := open(t, newMemory()), tree.NewName("k")
 		lease := func(left time.Duration) {
-			d.store.set(t, name.AnchorKey(), string(tree.Anchor{Stamp: 1, Until: time.Now().Add(left).UnixMilli(), Key: "k"}.Encode()))
+			d.store.set(t, name.AnchorKey(),
+				string(tree.Anchor{Stamp: 1, Until: time.Now().Add(left).UnixMilli(), Key: "k"}.Encode()))
 		}
 		for number := range pages {
 			d.store.set(t, name.PageKey(number+1), "page")
@@ -287,4 +295,64 @@ func TestRaceFeedFailsDuringSubscribe(t *testing.T) {
 	p := d.dial()
 	p.expect("subscribe c => -UNAVAILABLE…")
 	p.requireClosed()
+}
+
+func TestRaceSweeperTakesStagedPagesBeforeTheCommit(t *testing.T) {
+	store := newMemory()
+	for _, want := range []error{nil, client.ErrPreconditionFailed} {
+		store.set(t, "mark", "lease")
+		commit := flushed{writes: []tree.Write{{Key: "mark", Delete: true, IfVersion: store.stored(t, "mark").Version}}}
+		if want != nil {
+			store.set(t, "mark", "")
+		}
+		_, err := store.Atomic(t.Context(), commit.operations(nil))
+		require.ErrorIs(t, err, want)
+	}
+}
+
+func TestRaceBulkReadLacksMemory(t *testing.T) {
+	d := open(t, newMemory(), unhurried)
+	d.store.set(t, "2100", "x")
+	d.store.intercept(func(_ context.Context, ops []client.Op) error {
+		if string(ops[len(ops)-1].Key) != "2100" {
+			return nil
+		}
+		d.store.intercept(nil)
+		return core.ErrNoRoom
+	})
+	require.Equal(t, ":1", d.dial().do("eval_ro", countManyKeys, "0"))
+}
+
+// A command that overlaps the first one has 50 ms to show itself.
+func TestRaceCommandWaitsForTheEarlierOnesOfItsConnection(t *testing.T) {
+	for _, keyOrder := range []bool{false, true} {
+		for _, second := range []string{"llen l => :1", "exists other l => :1", "blpop l 0.01 => *[$l $a]", "dbsize => :1"} {
+			d := open(t, newMemory(), unhurried, func(_ *core.Config, c *Config) { c.KeyOrder = keyOrder })
+			d.store.once(anyWrite, func() { <-time.After(50 * time.Millisecond) })
+			d.dial().expect("rpush l a => :1", second)
+		}
+	}
+}
+
+func TestRaceFailoverBetweenThePiecesOfADelete(t *testing.T) {
+	d := open(t, atLevel6(), unhurried)
+	d.store.set(t, "0", "x")
+	d.store.set(t, "1499", "x")
+	d.store.once(anyWrite, func() { d.store.failWrite(kverr.Unavailable) })
+	p := d.dial()
+	p.requireAnswer("-UNCERTAIN only some keys…", p.do(numbered("del", 1500, "#")...))
+}
+
+// The message is published at the last moment at which it still precedes the reply.
+func TestRaceEachReplyFollowsEarlierMessages(t *testing.T) {
+	store := newMemory()
+	p, other := open(t, store, unhurried).dial(), open(t, store, unhurried).dial()
+	p.expect("subscribe c => …")
+	for range 2 {
+		store.once(func(ops []client.Op) bool { return string(ops[0].Key) == layout.MessagesKey }, func() {
+			other.expect("publish c m => :0")
+		})
+		p.expect("ping => *[$message $c $m]")
+		p.requireNext("*[$pong $]")
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/ring/client"
@@ -58,7 +59,8 @@ func TestRaceBatchLineWaitsForAnEarlierOne(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer listener.Close()
-	const put, remove, removePrefix = `{"key":"k1","value":1}`, `{"op":"delete","key":"k1"}`, `{"op":"delete_prefix","prefix":"k"}`
+	const put, remove = `{"key":"k1","value":1}`, `{"op":"delete","key":"k1"}`
+	const removePrefix = `{"op":"delete_prefix","prefix":"k"}`
 	for _, c := range []struct {
 		held, first, second string
 		keys                int
@@ -71,9 +73,25 @@ func TestRaceBatchLineWaitsForAnEarlierOne(t *testing.T) {
 			store.put("k1", "old", client.Attributes{})
 			store.beforeCall(c.held, 1, synctest.Wait)
 			w, lines := httptest.NewRecorder(), strings.NewReader(c.first+"\n"+c.second+"\n")
-			server.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://127.0.0.1/v1/batch", lines))
+			server.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, "http://127.0.0.1/v1/batch",
+				lines))
 			require.Equal(t, http.StatusOK, w.Code, "%s", w.Body)
 			require.Len(t, store.keys(&client.Range{}), c.keys, "%+v: %s", c, w.Body)
 		})
 	}
+}
+
+func TestRaceTokenLosesItsRightDuringALongPoll(t *testing.T) {
+	h, tokens := start(t), newHolders(t)
+	tokens.use(h.server)
+	h.twin.beforeCall("get", 1, func() {
+		tokens.list = proto.CloneOf(tokens.list)
+		tokens.list.Version++
+		for _, token := range tokens.list.GetTokens() {
+			token.Read, token.Write = nil, nil
+		}
+		tokens.use(h.server)
+		h.twin.put("shop/k", "v", client.Attributes{})
+	})
+	require.Equal(t, http.StatusForbidden, h.status(http.MethodGet, "/v1/kv/shop/k?wait=1m", tokens.secrets["narrow"]))
 }

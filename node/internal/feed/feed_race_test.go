@@ -44,7 +44,8 @@ func (s *steppedFeed) History(_ ring.PartitionID, after, limit uint64, _ int) (e
 		return nil, store.ErrTrimmed
 	}
 	for i := after; i < min(limit, s.LastApplied(0)); i++ {
-		entries = append(entries, entry.Encode(nil, &entry.Entry{Op: entry.OpPut, Seq: i + 1, Epoch: 1, Key: []byte(s.keys[i])}))
+		entries = append(entries,
+			entry.Encode(nil, &entry.Entry{Op: entry.OpPut, Seq: i + 1, Epoch: 1, Key: []byte(s.keys[i])}))
 	}
 	return entries, nil
 }

@@ -17,7 +17,9 @@ import (
 // scriptedWatch is a Cluster whose watches report the kinds that a test sends. The kind 0 breaks the watch.
 type scriptedWatch chan client.ChangeKind
 
-func (s scriptedWatch) WatchBatches(ctx context.Context, _ client.Range, _ client.WatchOptions) iter.Seq2[[]*client.Change, error] {
+func (s scriptedWatch) WatchBatches(
+	ctx context.Context, _ client.Range, _ client.WatchOptions,
+) iter.Seq2[[]*client.Change, error] {
 	return func(yield func([]*client.Change, error) bool) {
 		for {
 			select {

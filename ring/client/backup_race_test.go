@@ -1,0 +1,96 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+
+	"github.com/kringdb/kring/proto/codec"
+	kringv1 "github.com/kringdb/kring/proto/kring/v1"
+	"github.com/kringdb/kring/proto/kverr"
+	"github.com/kringdb/kring/ring"
+)
+
+// cutNode answers for all partitions in one epoch, and under one fence.
+type cutNode struct {
+	kringv1.UnimplementedBackupServiceServer
+	kringv1.UnimplementedFenceServiceServer
+	epoch, fence         uint64
+	holdErr, positionErr error
+}
+
+func (n *cutNode) partitions() (all []*kringv1.BackupPosition) {
+	for id := range uint32(16) {
+		all = append(all, &kringv1.BackupPosition{Partition: id, Epoch: n.epoch})
+	}
+	return all
+}
+
+func (n *cutNode) HoldWrites(context.Context, *kringv1.HoldWritesRequest) (*kringv1.HoldWritesResponse, error) {
+	return &kringv1.HoldWritesResponse{}, n.holdErr
+}
+
+func (n *cutNode) GetPositions(context.Context, *kringv1.GetPositionsRequest) (*kringv1.BackupPositions, error) {
+	return &kringv1.BackupPositions{Partitions: n.partitions()}, n.positionErr
+}
+
+func (n *cutNode) AwaitFence(context.Context, *kringv1.AwaitFenceRequest) (*kringv1.AwaitFenceResponse, error) {
+	return &kringv1.AwaitFenceResponse{Number: n.fence, Partitions: n.partitions()}, nil
+}
+
+// backupsOf returns a client whose partition map has epoch 1, and the read-only fence 5.
+func backupsOf(t *testing.T, nodes ...*cutNode) (Backups, *ring.Table) {
+	var members []*fakeNode
+	for i, n := range nodes {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		server := grpc.NewServer(codec.ServerOptions()...)
+		kringv1.RegisterBackupServiceServer(server, n)
+		kringv1.RegisterFenceServiceServer(server, n)
+		serve(t, server, l)
+		members = append(members, &fakeNode{id: ring.NodeID(fmt.Sprint("n", i)), address: l.Addr().String()})
+	}
+	table := tableOf(1, members...)
+	table.Settings.Level, table.Settings.Fence = ring.NewestLevel, ring.Fence{Number: 5, Mode: ring.FenceReadOnly}
+	return Backups{client: open(t, Config{}, startCoordinator(t, table))}, table
+}
+
+func TestRaceCutNeedsTheHoldOfEveryPresentPrimary(t *testing.T) {
+	late := kverr.ToGRPC(kverr.New(kverr.Unavailable, "late"))
+	for name, nodes := range map[string][]*cutNode{
+		"valid":              {{epoch: 1}, {epoch: 1}},
+		"a replaced primary": {{epoch: 0}},
+		"a failed hold":      {{epoch: 1, holdErr: late}},
+		"a hold has ended":   {{epoch: 2}, {positionErr: late}},
+	} {
+		b, table := backupsOf(t, nodes...)
+		_, failure := b.cut(t.Context(), table, time.Second, false)
+		require.Equal(t, name == "valid", failure == nil, "%s: %v", name, failure)
+	}
+}
+
+func TestRaceCutIsReadOnlyWhileThePrimariesObeyItsFence(t *testing.T) {
+	for n, want := range map[*cutNode]uint64{{epoch: 1, fence: 5}: 5, {epoch: 1, fence: 6}: 0, {epoch: 0, fence: 5}: 0} {
+		b, table := backupsOf(t, n)
+		at, failure := b.cutWithRole(t.Context(), table, func() (*kringv1.BackupPositions, *kverr.Error) {
+			return &kringv1.BackupPositions{}, nil
+		})
+		require.Nil(t, failure)
+		require.Equal(t, want, at.GetReadOnlyFence(), "%+v", n)
+	}
+}
+
+func TestRaceOlderMapProvesNoFence(t *testing.T) {
+	b, _ := backupsOf(t, &cutNode{epoch: 1, fence: 6})
+	_, err := b.AwaitFence(t.Context(), &kringv1.AwaitFenceRequest{Number: 5})
+	require.NoError(t, err)
+	oneAttempt, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err = b.AwaitFence(oneAttempt, &kringv1.AwaitFenceRequest{Number: 6})
+	require.ErrorContains(t, err, "does not know the fence yet")
+}
