@@ -123,7 +123,8 @@ func TestRaceWatchFailsDuringSubscribe(t *testing.T) {
 	withHeldBroker(t, func(t *testing.T, h *heldBroker) {
 		first := h.subscribe(t)
 		h.report(layout.SettingKey, allEvents, watchBegins)
-		h.report("k", watchBegins, watchHasGap)
+		h.report("k", watchBegins)
+		h.report("k", watchHasGap)
 		second := h.subscribe(t)
 		h.report(layout.MessagesKey, watchBegins)
 		require.ErrorIs(t, <-first, client.ErrUnavailable)
