@@ -118,7 +118,7 @@ func TestRaceReadRepeatsAfterAnyChangeBetweenItsRounds(t *testing.T) {
 }
 
 // The second try does not confirm the partition that has changed. Refusals hold up another partition until a
-// transaction has written all keys, so an early read of the first one would return a part of that transaction.
+// transaction has written both, so an early read of the first one would return a part of that transaction.
 func TestRaceUnconfirmedPartitionIsReadLast(t *testing.T) {
 	for _, hot := range []string{"{a}1", "{c}1"} {
 		for _, large := range []bool{false, true} {
@@ -136,13 +136,15 @@ func TestRaceUnconfirmedPartitionIsReadLast(t *testing.T) {
 					refusals++
 					return &kringv1.Response{Code: kverr.Unavailable}
 				case changed:
-					m.set("new", modelKeys...)
+					m.set("new", hot, "{d}1")
 				}
 				return nil
 			}
 			got, err := m.read(t)
 			require.NoError(t, err)
-			require.Equal(t, []string{"new"}, slices.Compact(got), "hot: %s, large: %t", hot, large)
+			for _, key := range []string{hot, "{d}1"} {
+				require.Equal(t, "new", got[slices.Index(modelKeys, key)], "%s, hot: %s, large: %t", key, hot, large)
+			}
 		}
 	}
 }

@@ -356,3 +356,11 @@ func TestRaceEachReplyFollowsEarlierMessages(t *testing.T) {
 		p.requireNext("*[$pong $]")
 	}
 }
+
+func TestRaceAnotherGatewayChangesACachedPage(t *testing.T) {
+	store := newMemory()
+	p, other := open(t, store, smallPages).dial(), open(t, store, smallPages).dial()
+	require.Equal(t, ":100", p.do(numbered("rpush l", 100, "element#")...))
+	other.expect("lset l 50 new => +OK")
+	p.expect("lindex l 50 => $new")
+}
