@@ -109,7 +109,7 @@ func (s server) Backup(_ *kringv1.BackupRequest, stream grpc.ServerStreamingServ
 	}
 	for len(b) > 0 {
 		n := min(knob.Value("coordinator.backup-chunk", backupChunk), len(b))
-		knob.Path("coordinator.backup-chunk", n < len(b))
+		knob.MarkIf("coordinator.backup-chunk", n < len(b))
 		if err := stream.Send(&kringv1.BackupResponse{Data: b[:n]}); err != nil {
 			return err
 		}

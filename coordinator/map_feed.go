@@ -56,7 +56,7 @@ func (f *mapFeed) publish(t *ring.Table) {
 		f.history = append(f.history, change)
 		f.items += itemsOf(&change)
 		for len(f.history) > 0 &&
-			(knob.Reached("coordinator.map-history", len(f.history), maxHistory+1) || f.items > maxHistoryItems) {
+			(knob.Exceeds("coordinator.map-history", len(f.history), maxHistory) || f.items > maxHistoryItems) {
 			f.items -= itemsOf(&f.history[0])
 			f.history = f.history[1:]
 		}

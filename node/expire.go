@@ -96,7 +96,7 @@ func (e *engine) expireRound(delays map[ring.PartitionID]time.Duration) (busy bo
 		return false, err
 	}
 	for i, s := range searches {
-		knob.Path("expiry.keys", s.more)
+		knob.MarkIf("expiry.keys", s.more)
 		found, busy, delays[due[i]] = found+s.found, busy || s.more, s.delay
 	}
 	return busy || found > 0 || len(due) == expirePartitions, nil

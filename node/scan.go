@@ -252,7 +252,8 @@ func (n *Node) scannedPartitions(req *kringv1.ScanRequest) ([]ring.PartitionID, 
 }
 
 func scanResponse(found *store.Scanned, values bool) *kringv1.ScanResponse {
-	resp := &kringv1.ScanResponse{More: knob.Path("scan.answer-keys", found.More), Count: found.Count}
+	knob.MarkIf("scan.answer-keys", found.More)
+	resp := &kringv1.ScanResponse{More: found.More, Count: found.Count}
 	items := make([]kringv1.ScanResponse_Item, len(found.Keys))
 	resp.Items = make([]*kringv1.ScanResponse_Item, len(found.Keys))
 	for i := range found.Keys {

@@ -25,16 +25,25 @@ func Value(name string, usual int) int {
 	return usual
 }
 
-// Path returns taken, which says whether the caller takes the path of this name.
-func Path(name string, taken bool) bool {
+// Mark records that the caller takes the path of this name.
+func Mark(name string) { MarkIf(name, true) }
+
+// MarkIf is Mark for a path that has no branch of its own.
+func MarkIf(name string, taken bool) {
 	if enabled && taken && simulation != nil {
 		simulation.Took(name)
 	}
-	return taken
 }
 
-// Reached reports whether n is at least the threshold's Value. The caller then takes its Path.
-func Reached(name string, n, usual int) bool { return Path(name, n >= Value(name, usual)) }
+// Reached reports whether n is at least the threshold's Value. If so, it marks the path of that name.
+func Reached(name string, n, usual int) bool {
+	reached := n >= Value(name, usual)
+	MarkIf(name, reached)
+	return reached
+}
+
+// Exceeds is Reached for the comparison n > usual.
+func Exceeds(name string, n, usual int) bool { return Reached(name, n, usual+1) }
 
 // Track registers a budget of the caller's member. While that member has no clients, held must return to 0.
 func Track(held func() int) {

@@ -136,7 +136,7 @@ func (c *valueCache) flushed(p ring.PartitionID, generation uint32, records map[
 		default:
 			continue
 		}
-		if len(record) == 0 || knob.Reached("store.cached-value", len(record), maxCachedValue+1) || isSeparated(record) {
+		if len(record) == 0 || knob.Exceeds("store.cached-value", len(record), maxCachedValue) || isSeparated(record) {
 			c.cache.Invalidate(at)
 			continue
 		}

@@ -99,7 +99,7 @@ func (n *diskInstall) Add(items []Item) error {
 	if n.ended != nil {
 		return n.ended
 	}
-	knob.Path("move.chunk-bytes", len(n.key) > 0 && len(items) > 0)
+	knob.MarkIf("move.chunk-bytes", len(n.key) > 0 && len(items) > 0)
 	for i := range items {
 		if err := n.add(&items[i]); err != nil {
 			n.ended = err // an item is missing now

@@ -186,7 +186,7 @@ func (s *scan) collect() (out Scanned, err error) {
 		src := s.heads[0].src
 		k := &src.keys[src.at]
 		size += len(k.Key) + len(k.Value.Value)
-		if s.Values && knob.Reached("scan.large-value", k.Size, scanLargest+1) {
+		if s.Values && knob.Exceeds("scan.large-value", k.Size, scanLargest) {
 			size += k.Size
 			if s.MaxValue == 0 || k.Size <= s.MaxValue {
 				large = append(large, largeValue{src, len(out.Keys)})

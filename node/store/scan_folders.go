@@ -43,7 +43,8 @@ func (p *folderPass) within(key []byte) bool {
 		return false
 	}
 	p.patience--
-	if knob.Path("scan.folder-steps", p.patience == 0) {
+	if p.patience == 0 {
+		knob.Mark("scan.folder-steps")
 		p.failures++
 		p.untried = p.failures
 	}

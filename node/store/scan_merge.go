@@ -173,7 +173,7 @@ func (s *scan) fill(src *scanSource) error {
 		}
 		k := ScannedKey{Key: s.clone(key), Value: f.Value, Size: f.length}
 		k.Value.Value = nil
-		if s.Values && !knob.Reached("scan.large-value", k.Size, scanLargest+1) {
+		if s.Values && !knob.Exceeds("scan.large-value", k.Size, scanLargest) {
 			if err := s.load(&f, &k); err != nil {
 				return false, err
 			}

@@ -132,7 +132,7 @@ func (s *staged) crowded(partitions []ring.PartitionID) (crowded []ring.Partitio
 		for p := &s.partitions[id]; p != nil; p = p.older {
 			keys += len(p.values)
 		}
-		if knob.Reached("scan.staged-keys", keys, crowdedKeys+1) {
+		if knob.Exceeds("scan.staged-keys", keys, crowdedKeys) {
 			crowded = append(crowded, id)
 		}
 	}

@@ -227,7 +227,7 @@ func (f *valueFiles) release(file *valueFile) error {
 	file.readers--
 	if file.moved && file.readers == 0 {
 		idle, file.moved = f.takeHandle(file), false
-	} else if knob.Reached("store.open-files", len(f.open), maxOpenValueFiles+1) {
+	} else if knob.Exceeds("store.open-files", len(f.open), maxOpenValueFiles) {
 		for other := range f.open {
 			if other.readers == 0 {
 				idle = f.takeHandle(other)

@@ -73,7 +73,7 @@ func (t *Table) decide(r *run) {
 	for i := range r.participants {
 		e.Run.Votes[i] = entry.Vote{Partition: r.participants[i].partition, Seq: r.participants[i].seq}
 	}
-	knob.Path("txn.decide", true)
+	knob.Mark("txn.decide")
 	t.appendForgetting(e)
 	t.EndGuards(own.Checks)
 	r.Stored.Release()
@@ -125,7 +125,7 @@ func (t *Table) restoreDecision(e *entry.Entry) {
 
 // commit tells the participants of a decision. It must be applied, so that no failover loses it (rule 6).
 func (t *Table) commit(r *run) {
-	knob.Path("txn.commit", true)
+	knob.Mark("txn.commit")
 	t.enter(r, committing)
 	r.missing = len(r.participants)
 	r.window.open, r.window.next = 0, 0
@@ -156,7 +156,7 @@ func (t *Table) confirm(r *run, p *participant) {
 	if r.missing > 0 {
 		return
 	}
-	knob.Path("txn.answer", true)
+	knob.Mark("txn.answer")
 	t.answer(r, Result{Outcome: OK, Seq: r.seq})
 	t.untrack(r)
 	r.Request, r.participants = Request{}, nil

@@ -127,7 +127,7 @@ func (t *Table) prepare(m *Message, stored Stored) {
 	}
 	e := &entry.Entry{Op: entry.OpPrepare, Run: &entry.Run{ID: m.Run, Slot: t.slots.get(), Age: m.Age, Held: s.held(writes)}}
 	guards := t.guardsOf(s.Checks) // first, because the Prepare drops a guard whose key it puts
-	knob.Path("txn.prepare", true)
+	knob.Mark("txn.prepare")
 	t.log.Append(e)
 	l := t.lock(e, bytes)
 	l.states, l.guards = r.States, guards
@@ -177,7 +177,8 @@ func (t *Table) restoreLock(e *entry.Entry) {
 
 // vote tells the home that the keys are locked. The OpPrepare must be applied, so that no failover loses the lock (rule 2).
 func (t *Table) vote(l *lock) {
-	if knob.Path("txn.vote", !l.resolving) {
+	if !l.resolving {
+		knob.Mark("txn.vote")
 		m := t.message(Vote, l.run.Home, l.run)
 		m.Seq, m.States = l.seq, l.states
 		t.host.Send(m)
@@ -201,7 +202,7 @@ func (t *Table) receiveCommit(m *Message) {
 	case l == nil || l.seq != m.Seq:
 		t.log.SendLeased(t.message(Confirm, m.From, m.Run), 0)
 	case !l.resolving && !t.log.Short(): // the answer promises as many copies as that to any other write
-		knob.Path("txn.resolve", true)
+		knob.Mark("txn.resolve")
 		l.committed = true
 		t.resolve(l, slices.DeleteFunc(slices.Clone(l.held), func(e entry.Entry) bool { return e.Op == entry.OpNoop }))
 	}
@@ -232,7 +233,8 @@ func (t *Table) unlock(l *lock) {
 	t.machine.lockedBytes -= l.bytes
 	l.released, l.held, l.states = true, nil, nil
 	t.releasedAt, t.changed = t.host.Now(), true
-	if knob.Path("txn.confirm", l.committed) {
+	if l.committed {
+		knob.Mark("txn.confirm")
 		t.endGuards(l.guards)
 		t.host.Send(t.message(Confirm, l.run.Home, l.run))
 	}

@@ -141,7 +141,7 @@ func (r *acrossRead) round(parts []*kringv1.Request_Part, reservation Reservatio
 // is left of the limit. So the client receives at most about twice the limit for a read that is too large.
 func (r *acrossRead) read(ctx context.Context, together int, reservation Reservation) (failed int, err error) {
 	r.size.Store(0)
-	if reservation != 0 && !knob.Reached("client.ordered-reservations", len(r.shares), reservedInOrder+1) {
+	if reservation != 0 && !knob.Exceeds("client.ordered-reservations", len(r.shares), reservedInOrder) {
 		together = 0
 	}
 	if together > 0 {

@@ -210,7 +210,7 @@ func (b Backups) applyParts(ctx context.Context, fence uint64, parts []*kringv1.
 			return err
 		}
 		parts = parts[n:]
-		knob.Path("standby.transaction-bytes", len(parts) > 0)
+		knob.MarkIf("standby.transaction-bytes", len(parts) > 0)
 	}
 	return nil
 }

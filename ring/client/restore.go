@@ -109,7 +109,7 @@ func (r *restoring) nextParts(places []uint32, most int) (parts []*kringv1.Reque
 	for i := range all {
 		record, part := r.req.Records[places[i]], &all[i]
 		size := record.SizeVT()
-		if i > 0 && knob.Reached("restore.transaction-bytes", bytes+size, most+1) {
+		if i > 0 && knob.Exceeds("restore.transaction-bytes", bytes+size, most) {
 			break
 		}
 		part.Key, part.Condition = record.Key, condition

@@ -49,7 +49,7 @@ func (qs *queues) push(w *watch, c *queued) {
 		qs.bytes += c.bytes
 	}
 	tight := qs.bytes > allQueuesBytes && w.bytes+c.bytes > min(tightQueueBytes, allQueuesBytes/max(qs.sharers, 1))
-	if !w.full && (tight || knob.Reached("watch.queue-bytes", w.bytes, queueBytes+1)) {
+	if !w.full && (tight || knob.Exceeds("watch.queue-bytes", w.bytes, queueBytes)) {
 		w.full, qs.full = true, append(qs.full, w)
 	}
 	qs.bytes += pointerBytes

@@ -50,7 +50,8 @@ func (w *writer) add(ctx context.Context, s *step) error {
 		w.data, w.index = append(slices.Grow(w.data, max(w.limit-len(w.data), 0)), s.data...), append(w.index, s.page)
 		w.pending += len(s.data) + indexItem + len(s.page.First) + len(s.page.Last)
 	}
-	if !knob.Path("backup.file-bytes", w.pending >= w.limit) && time.Since(w.flushed) < fileAge {
+	knob.MarkIf("backup.file-bytes", w.pending >= w.limit)
+	if w.pending < w.limit && time.Since(w.flushed) < fileAge {
 		return nil
 	}
 	if err := w.flush(ctx); err != nil || len(w.m.Files) <= w.saved+w.saved/checkpointPart {

@@ -83,7 +83,7 @@ func (s *Server) settleBulk(t *task, began time.Time) error {
 
 // outgrown reports whether an attempt that has so many keys or pages must start again as a bulk task.
 func (at *attempt) outgrown(count int) bool {
-	return at.mayBeBulk && knob.Reached("redis.bulk-keys", count, bulkFrom+1)
+	return at.mayBeBulk && knob.Exceeds("redis.bulk-keys", count, bulkFrom)
 }
 
 // readGuesses ends a try of a bulk task that has guessed.

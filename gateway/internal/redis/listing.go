@@ -174,7 +174,8 @@ func (s *Server) scanKeys(ctx context.Context, o command.ScanOptions, rights *ac
 		switch {
 		case err != nil:
 			return 0, err
-		case knob.Path("redis.scan-keys", left == 0):
+		case left == 0:
+			knob.Mark("redis.scan-keys")
 			return s.cursors.store(ctx, item.Key, rights)
 		}
 		left--

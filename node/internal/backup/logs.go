@@ -30,7 +30,8 @@ func (s *Server) ReadLogs(ctx context.Context, req *kringv1.ReadLogsRequest) (*k
 	}
 	resp, left := new(kringv1.LogPages), knob.Value("backup.log-bytes", logsBytes)
 	for _, r := range req.GetRanges() {
-		if knob.Path("backup.log-bytes", left <= 0) {
+		if left <= 0 {
+			knob.Mark("backup.log-bytes")
 			break
 		}
 		switch p, err := readRange(history, r, &left); {

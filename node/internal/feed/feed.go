@@ -290,7 +290,8 @@ func (f *feed) sendNew() error {
 			applied := f.history.LastApplied(c.partition)
 			if run.Missing {
 				c.sent, run.Through = applied, applied
-			} else if knob.Path("watch.new-bytes", run.Through > c.read && run.Through < applied) {
+			} else if run.Through > c.read && run.Through < applied {
+				knob.Mark("watch.new-bytes")
 				f.markAgain(c)
 			}
 			c.read = run.Through
@@ -349,7 +350,7 @@ func (f *feed) sendOld(positions []*kringv1.FeedPosition) error {
 	began := time.Now()
 	f.entries, f.skipped = 0, 0
 	room := knob.Value("watch.old-bytes", feedBytes)
-	for ; len(positions) > 0 && !knob.Path("watch.old-bytes", room <= 0); positions = positions[1:] {
+	for ; len(positions) > 0 && room > 0; positions = positions[1:] {
 		id, limit := ring.PartitionID(positions[0].GetPartition()), uint64(math.MaxUint64)
 		if c := f.followed[id]; c != nil {
 			limit, cursors = c.read, append(cursors, c)
@@ -360,6 +361,7 @@ func (f *feed) sendOld(positions []*kringv1.FeedPosition) error {
 		}
 		resp.Runs = append(resp.Runs, run)
 	}
+	knob.MarkIf("watch.old-bytes", len(positions) > 0)
 	f.pace(time.Since(began))
 	if err := f.sendProgress(cursors); err != nil {
 		return err

@@ -140,7 +140,7 @@ func (c *Checker) checkRange(ctx context.Context, peers *peerConnections, id rin
 		if err != nil {
 			return result, err
 		}
-		knob.Path("check.range-keys", len(sums.To) > 0)
+		knob.MarkIf("check.range-keys", len(sums.To) > 0)
 		result = rangeResult{next: sums.To, bytes: result.bytes + sums.Bytes}
 		failure := c.compareWithOthers(ctx, peers, id, sums, &result)
 		if t := c.node.Table(); !t.HasCopy(t.Partition(id), c.node.Self()) { // it has moved away, and gets no more entries

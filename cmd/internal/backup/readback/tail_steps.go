@@ -144,7 +144,7 @@ func (s *stepper) add(n, cut archive.SegmentName, l *loaded) error {
 	}
 	for _, p := range l.pages {
 		for _, rec := range p.Records {
-			knob.Path("standby.rewritten-key", s.changes[string(rec.Key)] != nil)
+			knob.MarkIf("standby.rewritten-key", s.changes[string(rec.Key)] != nil)
 			// A record keeps its whole segment in memory, so replaced ones count too.
 			s.changes[string(rec.Key)], s.bytes = rec, s.bytes+len(rec.Key)+len(rec.Value)+recordBytes
 		}

@@ -155,7 +155,9 @@ func (e *Entry) outgrown(env *Env) bool {
 		most = env.MaxValue
 	}
 	size := e.Size()
-	return knob.Path("redis.page-bytes", size > most && size >= e.storedSize)
+	tooLarge := size > most && size >= e.storedSize
+	knob.MarkIf("redis.page-bytes", tooLarge)
+	return tooLarge
 }
 
 // flatPages is the size of the largest flat collection, in pages.

@@ -62,13 +62,14 @@ func (s *Sweeper) removeTree(ctx context.Context, name tree.Name, anchor *client
 		}
 		ops = append(ops, client.Op{Kind: client.OpDelete, Key: page.Key})
 	}
-	if pages := len(ops) - 1; !knob.Path("redis.large-tree", pages > small) {
+	if pages := len(ops) - 1; pages <= small {
 		_, err := s.cluster.Atomic(ctx, ops)
 		if err == nil {
 			s.swept(float64(pages))
 		}
 		return err
 	}
+	knob.Mark("redis.large-tree")
 	return s.removeInSteps(ctx, anchor, func() error {
 		s.large <- struct{}{} // the holders end with ctx
 		defer func() { <-s.large }()
@@ -103,7 +104,7 @@ func (s *Sweeper) removeSubtree(ctx context.Context, name tree.Name, number uint
 		return err
 	}
 	below, leaves, _ := tree.Children(resp.Text(page.Value)) // an invalid page has none
-	knob.Path("redis.swept-subtree", len(below) > 0)
+	knob.MarkIf("redis.swept-subtree", len(below) > 0)
 	var ops []client.Op
 	for _, child := range below {
 		if leaves {

@@ -96,7 +96,8 @@ func (s *Set) forgetWrites() { s.written, s.putBytes, s.forgotten = nil, 0, s.cl
 
 // replace sets the gaps of a partition. At a limit, it forgets the partition's oldest gaps, or those of any partitions.
 func (s *Set) replace(prefix Prefix, gaps []gap) {
-	if most := knob.Value("gaps.count", mostGaps); knob.Path("gaps.count", len(gaps) > most) {
+	if most := knob.Value("gaps.count", mostGaps); len(gaps) > most {
+		knob.Mark("gaps.count")
 		gaps = keepLowest(gaps, most, func(g gap) int { return int(s.clock - g.found) })
 	}
 	s.gapBytes += bytesOf(gaps) - bytesOf(s.gaps[prefix])
@@ -161,7 +162,7 @@ func (w *write) cut(gaps []gap) (left []gap) {
 			below.To = g.From[:len(g.From)-1]
 			pieces = append(pieces, below)
 		}
-		knob.Path("gaps.divided", len(pieces) > 0)
+		knob.MarkIf("gaps.divided", len(pieces) > 0)
 		pieces = slices.DeleteFunc(append(pieces, g), gap.Empty)
 		left = append(left, keepLowest(pieces, mostPieces, narrowness)...)
 	}

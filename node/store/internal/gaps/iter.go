@@ -149,9 +149,9 @@ func (it *Iter) finishMove(valid bool) bool {
 	}
 	before := it.steps
 	it.steps = it.raw.Stats().InternalStats.PointCount
-	if knob.Reached("gaps.steps", int(it.steps-before+seeks*seekSteps), leastSteps+1) && it.raw.Error() == nil {
+	if knob.Exceeds("gaps.steps", int(it.steps-before+seeks*seekSteps), leastSteps) && it.raw.Error() == nil {
 		if empty := it.passed(valid); !empty.Empty() {
-			knob.Path("gaps.backwards", it.reverse && valid)
+			knob.MarkIf("gaps.backwards", it.reverse && valid)
 			it.set.add(keyspan.Span{From: bytes.Clone(empty.From), To: bytes.Clone(empty.To)}, it)
 		}
 	}

@@ -161,7 +161,7 @@ func (b Batch) Add(r *entry.Record, generation uint32) Location {
 	l := b.log
 	need := maxRecordHeaderBytes + len(r.Payload)
 	var f *frame
-	if n := len(l.waiting); n > 0 && !knob.Reached("wal.frame", len(l.waiting[n-1].buf)+need, frameTargetBytes+1) {
+	if n := len(l.waiting); n > 0 && !knob.Exceeds("wal.frame", len(l.waiting[n-1].buf)+need, frameTargetBytes) {
 		f = l.waiting[n-1]
 	} else {
 		f = l.newFrame()
