@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // repeats returns runs with the given throughputs. Their p99 is inversely proportional to the throughput.
@@ -150,6 +152,7 @@ func noisy(random *rand.Rand, runs, seconds int, suffered trouble) (all []*Resul
 }
 
 func TestDiffTellsWorseFromEqual(t *testing.T) {
+	slowtest.Mark(t)
 	const trials = 300
 	for _, test := range []struct {
 		name          string

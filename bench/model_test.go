@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -266,6 +267,7 @@ func (w *world) run(t *testing.T) (r *bench.Result) {
 
 // TestRunEqualsItsModel runs the real runner in virtual time against random servers. A model computes each request on its own.
 func TestRunEqualsItsModel(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 1, 100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := newWorld(seed)

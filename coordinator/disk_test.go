@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -66,6 +67,7 @@ func faulty(t *testing.T, coordinators int) (*cluster, map[*process]*brokenDisk)
 }
 
 func TestLeaderWithAHangingDiskIsReplaced(t *testing.T) {
+	slowtest.Mark(t)
 	c, disks := faulty(t, 3)
 	c.allVote()
 	first := c.leader()
@@ -87,6 +89,7 @@ func TestLeaderWithAHangingDiskIsReplaced(t *testing.T) {
 }
 
 func TestCoordinatorsOutlastFullDisks(t *testing.T) {
+	slowtest.Mark(t)
 	for _, coordinators := range []int{1, 3} {
 		t.Run(map[int]string{1: "one", 3: "three"}[coordinators], func(t *testing.T) {
 			c, disks := faulty(t, coordinators)
@@ -108,6 +111,7 @@ func TestCoordinatorsOutlastFullDisks(t *testing.T) {
 }
 
 func TestCoordinatorStopsWhileItsDiskFails(t *testing.T) {
+	slowtest.Mark(t)
 	c, disks := faulty(t, 1)
 	c.allVote()
 	p := c.processes[0]

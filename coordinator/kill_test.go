@@ -16,6 +16,7 @@ import (
 
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -77,9 +78,7 @@ func runChild(encoded string) error {
 // TestKilledWhileBootstrapping kills three coordinators with SIGKILL at random moments of their bootstrap. They must
 // always form one cluster, and its id must never change.
 func TestKilledWhileBootstrapping(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	slowtest.Mark(t)
 	r := rand.New(rand.NewPCG(7, 7))
 	c := prepareCluster(t, 3, 1)
 	var running []*exec.Cmd

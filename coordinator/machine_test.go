@@ -13,12 +13,14 @@ import (
 
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
 // TestReplicasAgree checks that every coordinator gets the same state from the same log, with any batches and
 // snapshots.
 func TestReplicasAgree(t *testing.T) {
+	slowtest.Mark(t)
 	operations, events := 0, 0
 	defer func() { require.Positive(t, operations); require.Positive(t, events) }()
 	for seed := range uint64(30) {

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/coordinator/gossip"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -30,6 +31,7 @@ const (
 // TestScaleCosts measures, step by step and in one process, what a leader of a large cluster does. It takes the lowest
 // processor time of several runs, so that the figures also hold on a busy machine.
 func TestScaleCosts(t *testing.T) {
+	slowtest.Mark(t)
 	s := sizeOfScale()
 	call := callCost(t)
 	c, index := loneLeader(t, s)

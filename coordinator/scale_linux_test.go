@@ -21,6 +21,7 @@ import (
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/internal/sheet"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -44,9 +45,7 @@ type scaleCluster struct {
 // TestScale runs real coordinators with many simulated nodes through typical events of a cluster, and logs what each
 // event costs.
 func TestScale(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
+	slowtest.Mark(t)
 	size := sizeOfScale()
 	c := startScale(t, size)
 	c.form()

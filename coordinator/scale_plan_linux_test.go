@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/sheet"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -195,6 +196,7 @@ func TestScalePlans(t *testing.T) {
 // are not seen yet, so they get no copies. In this state, a slow search for room could take half a minute in every
 // round.
 func TestScalePlanAfterMany(t *testing.T) {
+	slowtest.Mark(t)
 	s := scaleSize{nodes: 700, partitions: 16384, zones: 10}
 	table := s.table(t)
 	for i := s.nodes; i < 1000; i++ {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
@@ -92,6 +93,7 @@ type ageing struct {
 
 // TestVirtualAgeing compares a cluster after one age of writes with the same cluster after ten. Costs must follow the live data.
 func TestVirtualAgeing(t *testing.T) {
+	slowtest.Mark(t)
 	bubble.Run(t, func(t *testing.T) {
 		a := &ageing{virtual: unstartedVirtual(t), t: t}
 		a.disk = func(m *member) (store.Store, error) {

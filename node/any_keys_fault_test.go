@@ -18,6 +18,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
@@ -207,6 +208,7 @@ func (c *trapped) transfer() chan error {
 // TestVirtualFaultAtEachStep cuts the power of the home or the participant, or hands it over, around each entry of a transfer.
 // The transfer must be applied exactly once, its keys must be readable within 3 s, and no lock or decision may remain.
 func TestVirtualFaultAtEachStep(t *testing.T) {
+	slowtest.Mark(t)
 	withTraps(t, anyKeys, func(t *testing.T, c *trapped) {
 		rng, transfers := rand.New(rand.NewPCG(1, 1)), 0
 		for _, op := range []entry.Op{entry.OpPrepare, entry.OpDecide, entry.OpResolve, entry.OpForget} {

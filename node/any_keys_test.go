@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -215,7 +216,10 @@ func TestAnyKeysWaitForTheLevel(t *testing.T) {
 
 // TestLargestTransactions also covers value files: only the entry that commits a value may separate it.
 // It runs on virtual time, because a slow machine may need longer for such a value than the home waits for a vote.
-func TestLargestTransactions(t *testing.T) { bubble.Run(t, testLargestTransactions) }
+func TestLargestTransactions(t *testing.T) {
+	slowtest.Mark(t)
+	bubble.Run(t, testLargestTransactions)
+}
 
 func testLargestTransactions(t *testing.T) {
 	c := newVirtual(t, 3, anyKeys)
@@ -242,6 +246,7 @@ func testLargestTransactions(t *testing.T) {
 
 // TestManyKeysBesideHotKeys: the largest transaction finishes, although other clients write some of its keys without a pause.
 func TestManyKeysBesideHotKeys(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, anyKeys)
 	cl := c.client()
 	var keys [][]byte
@@ -296,6 +301,7 @@ func transferOne(ctx context.Context, cl *client.Client, from, to []byte, opts .
 
 // TestUpdatesOfFewAccounts: all callers finish, and no update is lost.
 func TestUpdatesOfFewAccounts(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, anyKeys)
 	cl := c.client()
 	var accounts [][]byte

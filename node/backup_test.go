@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -98,6 +99,7 @@ func TestExactPositions(t *testing.T) {
 }
 
 func TestPages(t *testing.T) {
+	slowtest.Mark(t)
 	ctx, c, cl, b := backupCluster(t, 1, 1)
 	id := cl.Table().Settings.ClusterID
 	read := func(req *kringv1.ReadPageRequest) (text string) {

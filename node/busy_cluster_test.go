@@ -5,11 +5,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
 // TestBusyOverTheNetwork sends many requests for one key. The node that leads the key must name it.
 func TestBusyOverTheNetwork(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2})
 	cl := c.client()
 	_, err := cl.Put(t.Context(), []byte("hot"), []byte("value"))

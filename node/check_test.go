@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -150,6 +151,7 @@ func TestCheckNamesTheCopyThatDiffers(t *testing.T) {
 
 // TestCheckResumes lets a scheduled check fail at one partition. After a restart, it must begin there.
 func TestCheckResumes(t *testing.T) {
+	slowtest.Mark(t)
 	var stuck, restarted atomic.Bool
 	var firstAfterRestart atomic.Int64
 	firstAfterRestart.Store(-1)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -106,6 +107,7 @@ func (v *virtual) restarts() (n uint64) {
 // TestVirtualCallersTakeTurns: many callers with a shared key commit as much as one caller, wherever that key stands. A reader of
 // the key waits for a few commits, and not for the whole queue.
 func TestVirtualCallersTakeTurns(t *testing.T) {
+	slowtest.Mark(t)
 	const each = 3
 	for name, load := range sharedKeyLoads {
 		for _, syncTime := range []time.Duration{10 * time.Millisecond, 150 * time.Millisecond} {

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // fileKinds are patterns for the names of all files in a node's directory. The kinds with the most cases come more often.
@@ -29,6 +30,7 @@ var fileKinds = []string{
 // No client may get a wrong answer or an error. After one check, the node's store must be complete, also after a crash. A
 // running node must neither stop nor give up its store.
 func TestAnyDamage(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 0, uint64(len(fileKinds))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble.Run(t, func(t *testing.T) { anyDamage(t, seed) })

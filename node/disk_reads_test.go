@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -129,6 +130,7 @@ func inReads(f func()) float64 {
 }
 
 func TestVirtualNoRequestWaitsForAnothersRead(t *testing.T) {
+	slowtest.Mark(t)
 	for name, op := range map[string]client.Op{
 		"get":         {Kind: client.OpGet},
 		"condition":   {Options: []client.Option{client.IfVersion(1 << 40)}},
@@ -180,6 +182,7 @@ func TestVirtualKeysOfATransactionAreReadTogether(t *testing.T) {
 }
 
 func TestVirtualLongJobsReadAhead(t *testing.T) {
+	slowtest.Mark(t)
 	export := func(t *testing.T, c *coldNode) (keys int) {
 		for item, err := range c.cl.Scan(t.Context(), client.Range{Prefix: []byte("cold/"), Values: true}) {
 			require.NoError(t, err)
@@ -292,6 +295,7 @@ func TestVirtualWatchWaitsForABusyDisk(t *testing.T) {
 }
 
 func TestVirtualColdReadStopsAtItsLimit(t *testing.T) {
+	slowtest.Mark(t)
 	withColdNode(t, 1, 1500, func(t *testing.T, c *coldNode) {
 		const fitting = 4
 		value, ops := make([]byte, replica.MaxReadBytes/fitting), make([]client.Op, 2*fitting)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -19,6 +20,7 @@ import (
 // TestExpiryKeepsUp: each round deletes hundreds of expired keys of a backlog. There are a hundred rounds a second, so
 // they delete tens of thousands of keys a second.
 func TestExpiryKeepsUp(t *testing.T) {
+	slowtest.Mark(t)
 	c := &cluster{t: t, via: loopback{}, disk: func(m *member) (store.Store, error) {
 		return store.NewMemory(store.Options{Node: m.id}), nil
 	}}

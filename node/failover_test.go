@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
@@ -112,6 +113,7 @@ func counted(t *testing.T, c prometheus.Counter) float64 {
 
 // TestKilledNode: other nodes take over from a killed node. After its restart, the node catches up from the log alone.
 func TestKilledNode(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	l := startLoad(t, c.client())
 	l.more(500)
@@ -149,6 +151,7 @@ var tinyLog = store.Options{
 // TestCatchUpBySnapshot: if the log no longer has the missed entries, a node gets a snapshot, while clients keep
 // writing.
 func TestCatchUpBySnapshot(t *testing.T) {
+	slowtest.Mark(t)
 	c := newClusterOn(t, 3, small, tinyLog)
 	l := startLoad(t, c.client())
 	l.more(500)
@@ -169,6 +172,7 @@ func TestCatchUpBySnapshot(t *testing.T) {
 
 // TestWipedDisk: a node that has lost its data directory is a new replica, and all its copies are re-replicated.
 func TestWipedDisk(t *testing.T) {
+	slowtest.Mark(t)
 	c := newClusterOn(t, 3, small, tinyLog)
 	l := startLoad(t, c.client())
 	l.more(2000)
@@ -214,6 +218,7 @@ func TestHandover(t *testing.T) {
 
 // TestStopsInOrder: nodes stop cleanly, one after the other. No other node waits for them, and no request fails.
 func TestStopsInOrder(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	l := startLoad(t, c.client())
 	for _, m := range c.members {
@@ -235,6 +240,7 @@ func TestStopsInOrder(t *testing.T) {
 
 // TestAddFirst: if one of the last min_insync replicas is down, a joiner catches up and takes its place.
 func TestAddFirst(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	l := startLoad(t, c.client())
 	l.more(200)
@@ -267,6 +273,7 @@ func TestAddFirst(t *testing.T) {
 
 // TestDiskFails: a node stops and acknowledges nothing more when its disk returns an error. The others continue.
 func TestDiskFails(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	l := startLoad(t, c.client())
 	l.more(200)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/internal/feed"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -122,6 +123,7 @@ func TestVirtualWatchBeginsWhileAPartitionIsOffline(t *testing.T) {
 // TestVirtualStateResumes reads the present state slowly, in many short streams, while keys change. The reader must end
 // with the cluster's state, and no stream may begin again.
 func TestVirtualStateResumes(t *testing.T) {
+	slowtest.Mark(t)
 	bubble.Run(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(8, 8))
 		v := newVirtual(t, 2, watchable(4, 1))

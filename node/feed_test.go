@@ -17,6 +17,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -179,6 +180,7 @@ func TestWatchAtTheEdgeOfTheHistory(t *testing.T) {
 
 // TestSlowWatch lets a watch read nothing while ten times its queue is written.
 func TestSlowWatch(t *testing.T) {
+	slowtest.Mark(t)
 	cl := newCluster(t, 1, watchable(4, 1)).client()
 	r := client.Range{Values: true}
 	slow, fast := startWatch(t, cl, r, client.WatchOptions{Initial: true}).expect("synced"), startWatch(t, cl, r, client.WatchOptions{}).expect("synced")
@@ -218,6 +220,7 @@ func watchStateUnderWrites(t *testing.T) {
 // TestVirtualWatches counts keys up through power cuts and cut links. A new watch begins before each fault. Every watch
 // must see every number.
 func TestVirtualWatches(t *testing.T) {
+	slowtest.Mark(t)
 	bubble.Run(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(4, 4))
 		v := newVirtual(t, 3, watchable(4, 3))

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -45,6 +46,7 @@ func TestFrameWithTooManyRequestsEndsTheStream(t *testing.T) {
 // TestUnreadAnswersHurtNobodyElse: a client that sends requests and never reads answers is stopped by the limit of its
 // own stream.
 func TestUnreadAnswersHurtNobodyElse(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	cl := c.client()
 	n := c.members[0].node
@@ -74,6 +76,7 @@ func TestUnreadAnswersHurtNobodyElse(t *testing.T) {
 // TestManyLargeValuesAtOnce: a node sends values before it reads many more. So the values of one frame are never all in
 // memory.
 func TestManyLargeValuesAtOnce(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	cl := c.client()
 	key := []byte("{large}")

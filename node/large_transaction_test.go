@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -27,6 +28,7 @@ func atLevel(settings ring.Settings, level uint32) ring.Settings {
 
 // TestMostKeys writes, reads and updates as many keys as a transaction may have, in one partition and in all.
 func TestMostKeys(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, atLevel(anyKeys, ring.LargeTransactionLevel))
 	cl := c.client()
 	for _, format := range []string{"key-%d", "{tag}key-%d"} {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/replica"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -102,6 +103,7 @@ func other(p ring.Partition) ring.Replica {
 // TestSnapshotEndsWithItsJoiner: a move that waits ends when the replica no longer joins the partition, and when
 // the joiner disconnects.
 func TestSnapshotEndsWithItsJoiner(t *testing.T) {
+	slowtest.Mark(t)
 	for name, end := range map[string]struct {
 		by   func(c *cluster, joiner ring.Replica, cancel context.CancelFunc)
 		code kverr.Code

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/internal/budget"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -58,6 +59,7 @@ func (c *cluster) wipe() *member {
 // TestLimitsHoldMoves re-replicates a copy under a limit that lets almost nothing through, and then removes the
 // limit.
 func TestLimitsHoldMoves(t *testing.T) {
+	slowtest.Mark(t)
 	c := newClusterOn(t, 3, one, shortLog)
 	c.fill(64)
 	m := c.wipe()
@@ -104,6 +106,7 @@ func TestLimitsHoldMoves(t *testing.T) {
 
 // TestSnapshotHasCredit: if a joiner reads only the header of a snapshot, the sender stops after a few chunks.
 func TestSnapshotHasCredit(t *testing.T) {
+	slowtest.Mark(t)
 	c := newClusterOn(t, 3, one, shortLog)
 	c.fill(128) // 8 MiB
 	joiner := c.wipe()
@@ -149,6 +152,7 @@ func TestSnapshotHasCredit(t *testing.T) {
 // TestSlowJoinerNeedsOneSnapshot: a copy is re-replicated under a tight limit. It needs only one snapshot, although
 // clients write more than the log usually keeps.
 func TestSlowJoinerNeedsOneSnapshot(t *testing.T) {
+	slowtest.Mark(t)
 	c := newClusterOn(t, 3, one, shortLog)
 	c.fill(128) // 8 MiB
 	m := c.wipe()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/ring"
 )
@@ -18,6 +19,7 @@ import (
 // while the node cannot know whether it does. After that, the node deletes the copy. When it joins the partition again,
 // it gets a full copy.
 func TestVirtualStrayCopy(t *testing.T) {
+	slowtest.Mark(t)
 	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 4, ring.Settings{Partitions: 2, Replicas: 3, MinInSync: 2})
 		cl := v.client()

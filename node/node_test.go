@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -62,6 +63,7 @@ func TestPutGetDelete(t *testing.T) {
 // TestLargeValues uses values with sizes around every limit of a frame, over the client's streams for small and large
 // values.
 func TestLargeValues(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	cl := c.client()
 	for _, size := range []int{0, 1, 64<<10 - 1, 64 << 10, 256 << 10, 1 << 20, MaxValueBytes} {
@@ -114,6 +116,7 @@ func TestStoppedNode(t *testing.T) {
 // TestRestartAll stops every node under load and starts them again. All acknowledged writes must be there, and all
 // copies must be equal.
 func TestRestartAll(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	cl := c.client()
 	var acked sync.Map

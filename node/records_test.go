@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -98,6 +99,7 @@ func TestDecisionsOfBeforeARestoreAreRefused(t *testing.T) {
 // TestDecisionsOfBeforeARestoreAreRefusedAfterARestart: a restarted node still ignores the old coordinators. If they
 // accept its start, that does not count, because the restored ones would not know of that start.
 func TestDecisionsOfBeforeARestoreAreRefusedAfterARestart(t *testing.T) {
+	slowtest.Mark(t)
 	c, held := recorded(t)
 	m := c.members[0]
 	above := held.Version + 1000

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
@@ -37,6 +38,7 @@ func (c *cutOff) WatchRing(_ *kringv1.WatchRingRequest, stream grpc.ServerStream
 // TestJoinBesideACoordinatorThatIsCutOff: a node that follows a cut-off coordinator never sees its own registration
 // there, so it changes to another one.
 func TestJoinBesideACoordinatorThatIsCutOff(t *testing.T) {
+	slowtest.Mark(t)
 	m := newCoordinator(t, ring.Settings{Partitions: 16, Replicas: 1, MinInSync: 1}, 1)
 	stale := &cutOff{coordinator: m, first: m.table}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/codec"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -71,6 +72,7 @@ func (s *strangers) Register(context.Context, *kringv1.RegisterRequest) (*kringv
 // TestRegistrationWaitsForItsOwnCluster: only coordinators of another cluster are known at first. A refusal by its own
 // cluster is final.
 func TestRegistrationWaitsForItsOwnCluster(t *testing.T) {
+	slowtest.Mark(t)
 	resp, err := registerAt(t, &strangers{left: 2, cluster: "other"})
 	require.NoError(t, err)
 	require.Equal(t, "mine", resp.GetClusterId())

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -30,6 +31,7 @@ func list(ctx context.Context, cl *client.Client, r client.Range) (keys []string
 }
 
 func TestListing(t *testing.T) {
+	slowtest.Mark(t)
 	c := &cluster{t: t, via: loopback{}}
 	c.startAll(3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2})
 	cl := c.client()
@@ -89,6 +91,7 @@ func reversed(keys []string) []string {
 
 // TestListingsHaveNoGaps lists all keys again and again while nodes are killed and come back, and others are written.
 func TestListingsHaveNoGaps(t *testing.T) {
+	slowtest.Mark(t)
 	c := &cluster{t: t, via: loopback{}}
 	c.startAll(3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2})
 	cl := c.client()
@@ -133,6 +136,7 @@ func TestListingsHaveNoGaps(t *testing.T) {
 
 // TestListingsBesideTransactions: locks end all the time in the listed partitions, on keys outside the range.
 func TestListingsBesideTransactions(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, anyKeys)
 	cl := c.client()
 	_, err := cl.Put(t.Context(), []byte("listed/a"), []byte("v"))
@@ -162,6 +166,7 @@ func TestListingsBesideTransactions(t *testing.T) {
 
 // While a node hands over many partitions, it refuses one of them at any time.
 func TestListingProceedsBesideRefusedPartitions(t *testing.T) {
+	slowtest.Mark(t)
 	c := &cluster{t: t, via: loopback{}}
 	c.startAll(3, ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2, Level: ring.NewestLevel})
 	writer := c.client()

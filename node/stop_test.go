@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -19,6 +20,7 @@ import (
 // write is there, and no refused or unanswered one is. That holds although no other node can take over, and although
 // the client sends requests until the end.
 func TestStopLeavesNothingInDoubt(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 1, ring.Settings{Partitions: 16, Replicas: 1, MinInSync: 1})
 	cl := c.client()
 	_, err := cl.Put(t.Context(), []byte("first"), nil)

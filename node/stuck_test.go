@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 )
 
@@ -46,6 +47,7 @@ func (g *gate) pass() {
 // TestDiskHangs: if the disk of a node hangs, the nodes themselves notice it and request the removal of its copies. The
 // coordinator does not watch disks. The node comes back when its disk works again.
 func TestDiskHangs(t *testing.T) {
+	slowtest.Mark(t)
 	c := newCluster(t, 3, small)
 	hung := c.members[0]
 	c.kill(hung)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -54,6 +55,7 @@ func gaps(t *testing.T, v *virtual, happens func()) (longest time.Duration) {
 // TestVirtualGaps measures how long any key goes without an acknowledged write. On virtual time the machine takes no
 // time, so only the protocol and its settings count.
 func TestVirtualGaps(t *testing.T) {
+	slowtest.Mark(t)
 	settings := ring.Settings{Partitions: 16, Replicas: 3, MinInSync: 2}
 	bubble.Run(t, func(t *testing.T) {
 		v := newVirtual(t, 5, settings)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/bubble"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/replica"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/proto/kverr"
@@ -212,10 +213,8 @@ func (h *history) work(ctx context.Context, cl *client.Client, id int, rng *rand
 // TestVirtualFaults cuts the power of nodes, and cuts links in one or both directions, under load and on virtual time.
 // What clients see must be linearizable. In the end, all copies must be in sync and equal.
 func TestVirtualFaults(t *testing.T) {
+	slowtest.Mark(t)
 	seeds := []uint64{1, 2, 3}
-	if testing.Short() {
-		seeds = seeds[:1]
-	}
 	for _, seed := range seeds {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			h := new(history)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func TestZoneWithMachine(t *testing.T) {
@@ -70,6 +71,7 @@ func TestCopiesSpreadOverMachinesAndZones(t *testing.T) {
 
 // TestRandomHistoriesWithMachines is TestRandomHistories for nodes that share machines.
 func TestRandomHistoriesWithMachines(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 0, 20) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func groupedSettings(size uint32) Settings {
@@ -93,6 +95,7 @@ func TestNewClusterWithGroups(t *testing.T) {
 }
 
 func TestSingleNodesJoinAndLeaveGroups(t *testing.T) {
+	slowtest.Mark(t)
 	table := formed(t, groupedSettings(3), testMembers(6))
 	var joins, leaves []float64
 	random := rand.New(rand.NewPCG(1, 78))

@@ -8,12 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestRandomHistories puts clusters through joins, failures, returns, wiped disks, drains and changes of weight and
 // zone. In between, plans are carried out wholly, in part or not at all. Every plan must pass checkPlan. Once all nodes
 // are up again, the cluster must come to rest with balanced and spread copies.
 func TestRandomHistories(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 0, 40) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
@@ -31,6 +33,7 @@ func TestRandomHistories(t *testing.T) {
 
 // TestRandomHistoriesWithWeights also changes the weights of partitions. The cluster must come to rest with spread copies.
 func TestRandomHistoriesWithWeights(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 0, 40) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()
@@ -52,6 +55,7 @@ func TestRandomHistoriesWithWeights(t *testing.T) {
 // TestRandomHistoriesWithGroups switches groups on at some moment, and has weights in every other history. The cluster must come to rest
 // with spread copies. Without zones and weights, each partition must then be within one group.
 func TestRandomHistoriesWithGroups(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 0, 40) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
 			t.Parallel()

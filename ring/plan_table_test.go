@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // row is one line of the table that TestPlacementTable prints.
@@ -75,6 +77,7 @@ type limit struct {
 //
 // It fails if a line exceeds its limit. The times depend on the machine.
 func TestPlacementTable(t *testing.T) {
+	slowtest.Mark(t)
 	limits := map[uint32][]limit{
 		1024: {{3, 1.005, 0.955, 0}, {5, 1.04, 0.955, 1.005}, {10, 1.04, 0.955, 1.01}, {50, 1.06, 0.955, 1.08}, {100, 1.07, 1.08, 1.005}},
 		4096: {{3, 1.005, 0.955, 0}, {5, 1.02, 0.955, 1.005}, {10, 1.04, 0.955, 1.005}, {50, 1.05, 0.955, 1.04}, {100, 1.06, 0.955, 1.07}},

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // checkPlan plans for table and checks what must hold for every plan. It computes on its own which copies survive.
@@ -106,6 +108,7 @@ func checkBalance(t testing.TB, table *Table) {
 }
 
 func TestInitialIsBalancedAndSpread(t *testing.T) {
+	slowtest.Mark(t)
 	layouts := map[string][]Member{
 		"1": testMembers(1), "2": testMembers(2), "3": testMembers(3), "7": testMembers(7), "100": testMembers(100),
 		"3x3": zonedMembers(3, 3, 3), "4/3/3": zonedMembers(4, 3, 3), "5x10": zonedMembers(10, 10, 10, 10, 10),

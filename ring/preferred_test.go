@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func TestPreferredGuards(t *testing.T) {
@@ -43,6 +45,7 @@ func TestPreferredIsBounded(t *testing.T) {
 
 // TestLargeLayoutIsTheLibrarys compares both layouts, also for more members than the library handles in production.
 func TestLargeLayoutIsTheLibrarys(t *testing.T) {
+	slowtest.Mark(t)
 	for _, members := range []int{1, 2, 3, 5, 10, 50, 128, 200} {
 		for _, partitions := range []uint32{1, 3, 100, 1024, 4096} {
 			ids := names(members)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/bench"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // memoryCluster returns a cluster whose targets are all in this process.
@@ -50,6 +51,7 @@ func TestTheSet(t *testing.T) {
 }
 
 func TestStandardMeasuresEveryStepInEveryRound(t *testing.T) {
+	slowtest.Mark(t)
 	closed := 0
 	var lines []string
 	c := quick(func(_ context.Context, s Spec) (*Cluster, error) {

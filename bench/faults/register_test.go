@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // at returns o with its begin and end, in milliseconds after the start.
@@ -104,6 +106,7 @@ func TestVersionsRise(t *testing.T) {
 // TestJudgeLongHistories checks a long history of a correct register with many writes of unknown outcome. It is
 // linearizable, but not after one read was changed.
 func TestJudgeLongHistories(t *testing.T) {
+	slowtest.Mark(t)
 	random := rand.New(rand.NewPCG(1, 1))
 	for round := range 8 {
 		history := simulate(random, 400)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // violated runs the workloads of c on a store for d of virtual time. It returns the names of the checks that found
@@ -41,6 +43,7 @@ func violated(t *testing.T, f flaw, d time.Duration, c LoadConfig, mayBeEmpty ..
 
 // TestFlawsAreFound checks that each flaw is found by the check for it, and that a correct store passes every check.
 func TestFlawsAreFound(t *testing.T) {
+	slowtest.Mark(t)
 	for _, test := range []struct {
 		name string
 		flaw flaw
@@ -95,6 +98,7 @@ func TestNearReadsAreCheckedAndCounted(t *testing.T) {
 
 // TestFlawsOfTransactionsAreFound checks that each flaw is found by exactly the checks that can see it.
 func TestFlawsOfTransactionsAreFound(t *testing.T) {
+	slowtest.Mark(t)
 	const (
 		bank    = "accounts without a hash tag have the same total in every read"
 		backups = "accounts have the same total in every restored backup"
@@ -175,6 +179,7 @@ func fakeConfig(c *fakeCluster, store *fakeStore) Config {
 }
 
 func TestRun(t *testing.T) {
+	slowtest.Mark(t)
 	var first, second *Report
 	for _, into := range []**Report{&first, &second} {
 		synctest.Test(t, func(t *testing.T) {

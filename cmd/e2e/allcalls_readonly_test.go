@@ -21,6 +21,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -44,7 +45,7 @@ func (r *recording) note(change func()) {
 // TestAllCallsChangeNothingIfReadOnly records a round of all scenes, and keeps their keys. It makes the cluster read-only while clients
 // write and a node hangs. Then it makes all calls again, and compares the stored keys with their versions.
 func TestAllCallsChangeNothingIfReadOnly(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	o := operate(t, startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true}))
 	a, dir := newAllCalls(t, o.fixture), t.TempDir()

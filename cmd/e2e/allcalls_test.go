@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -207,7 +208,6 @@ var lateInRedis = regexp.MustCompile(`^-(UNAVAILABLE|UNCERTAIN) .*(deadline|allo
 // playOnHealthyCluster runs all scenes. The calls take turns between a gateway with TLS and one without.
 func playOnHealthyCluster(t *testing.T) *allCalls {
 	t.Helper()
-	skipIfShort(t)
 	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	a, played := newAllCalls(t, f), maps.Clone(scenes)
 	played["cli/backups"] = (*round).cliBackups // the soak has too much data for this scene, and backups of its own
@@ -230,6 +230,7 @@ func playOnHealthyCluster(t *testing.T) *allCalls {
 
 // TestAllCalls also checks that no call is missing. KRING_E2E_LOAD=15m gives a long run.
 func TestAllCalls(t *testing.T) {
+	slowtest.Mark(t)
 	a := playOnHealthyCluster(t)
 	if t.Failed() {
 		return

@@ -11,12 +11,13 @@ import (
 
 	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestBackupCommandsUnderFaults ends the command or a member during a backup and a restore, and then breaks the target. The tests of
 // cmd/internal/backup interrupt every call, but against a model.
 func TestBackupCommandsUnderFaults(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	const keys = 2000
 	o, dir := startOperated(t, 3, 8), ""

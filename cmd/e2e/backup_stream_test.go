@@ -22,6 +22,7 @@ import (
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/stats"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // periodsIn returns the periods in the JSON of kring backup list; nil if the text is something else.
@@ -51,7 +52,7 @@ type streamRun struct {
 //   - KRING_E2E_STREAM=10m repeats the faults for that time, and restores 50 seconds.
 //   - KRING_E2E_STREAM_VARIANT=secure-s3 uses a secure cluster, encryption, and rclone as an S3 server that also pauses.
 func TestStream(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	duration, restores := setting(t, "KRING_E2E_STREAM", 0, time.ParseDuration), 50
 	if duration == 0 {
 		restores = 6

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -26,7 +27,7 @@ func decoded[T any](t *testing.T, text string) (v T) {
 
 // TestBackupAndRestore kills a node right after the moment of a backup, and then the restore into another cluster.
 func TestBackupAndRestore(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	from, dir := startOperated(t, 3, 16), t.TempDir()
 	from.limit(t, func(l *api.Limits) { l.Guard.Off = true })

@@ -19,6 +19,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/target/s3test"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // The addresses of the secure cluster in the docs.
@@ -152,7 +153,7 @@ func (w *walk) undoDelete(examples []string) {
 
 // TestDocumentedWalks runs every example with output in docs/backup.md, word for word. Only addresses and moments differ.
 func TestDocumentedWalks(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	kring, err := binary()
 	require.NoError(t, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -62,7 +63,7 @@ func (b *breakable) skew(t *testing.T, node ring.NodeID, count int) (tags []stri
 
 // TestSkewInGroups changes to groups under load. Hot tags then get a node each, and the groups end again.
 func TestSkewInGroups(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 6, Gateways: 1, Partitions: 64}, isolation{})
 	b.succeeds(t, "sideline", "--auto", "off")

@@ -12,11 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestBenchFailsAJobInAnOutage follows the recipe of docs/measuring.md with a harmless change, one that fails, and one that freezes the cluster.
 func TestBenchFailsAJobInAnOutage(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	kring, err := binary()
 	require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/bench"
 	"github.com/kringdb/kring/bench/experiment"
 	"github.com/kringdb/kring/cmd/internal/exit"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // benchmark runs kring bench with processes. It checks that the command leaves nothing in its data directory.
@@ -129,7 +130,7 @@ func checkBenchCost(t *testing.T) {
 
 // TestBenchRunOwnsItsKeys runs on a new cluster, beside keys of an application.
 func TestBenchRunOwnsItsKeys(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	d := startDev(t, "--nodes", "1")
 	theirs := []string{"user000000000007x", "user000000999999", "user42", "users/1"}

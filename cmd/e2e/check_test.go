@@ -14,11 +14,12 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestCheckRepairsColdData flips a bit in a value that no client reads, while clients work with other keys.
 func TestCheckRepairsColdData(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	const damaged, keys, valueBytes = "n2", 200, 16 << 10
 	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16}, isolation{})

@@ -21,6 +21,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // changing is a cluster that starts with three of five coordinators and with all nodes but one.
@@ -103,7 +104,7 @@ func (c *changing) directOK(t *testing.T, args ...string) string {
 // TestCoordinatorsComeAndGo adds, replaces and removes coordinators under load, including the leader. No request may
 // fail. A removed coordinator must exit and cannot rejoin. The remaining coordinators must be able to add a node.
 func TestCoordinatorsComeAndGo(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	c := startChanging(t, 4)
 	n := min(keyCount(t), 1000)
@@ -150,7 +151,7 @@ func (c *changing) ends(t *testing.T, id string) {
 // backup, which is older than some nodes, weights and writes. The second time there is no backup, and all nodes are
 // killed too, so that no node holds a partition map. No acknowledged write may be lost either time.
 func TestAllCoordinatorsLost(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	c := startChanging(t, 4)
 	n := min(keyCount(t), 1000)

@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // dashboard is the page of a `kring dev` process in a real browser.
@@ -58,7 +59,7 @@ func (d *dashboard) Audit() []string {
 // the gateway fail. After each step, the page must have no errors, no policy violations, no requests to other hosts and
 // no findings of axe-core.
 func TestDashboard(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	d := openDashboard(t, browser.Open(t), startDev(t))
 	require.True(t, strings.HasPrefix(d.dev.text.String(), d.dev.addr+" "), "the address of the page comes first")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // debug runs kring debug, checks the files of these members, and returns all files by name.
@@ -48,7 +49,7 @@ func (d *devRun) debug(t *testing.T, members ...string) map[string]string {
 }
 
 func TestDebugWithANodeDown(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Replicas: 3, MinInSync: 2})
 	d := &devRun{env: append(os.Environ(), "KRING_ADDR="+f.bases[0])}
@@ -64,7 +65,7 @@ func TestDebugWithANodeDown(t *testing.T) {
 }
 
 func TestDebugInASecureCluster(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Setenv("DATABASE_PASSWORD", "in the environment")
 	d, token := startSecure(t)
 	root := d.with(token)

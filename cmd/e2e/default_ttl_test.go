@@ -12,11 +12,12 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
 
 func TestDefaultTTLs(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
 	must := func(args ...string) string {

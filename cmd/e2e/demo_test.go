@@ -18,11 +18,12 @@ import (
 	"github.com/kringdb/kring/cmd/internal/sample"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestDemonstration clicks through what `make run` shows: sample traffic, a join, a kill, a return and a removal.
 func TestDemonstration(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "cluster")
 	d := openDashboard(t, browser.Open(t), startDev(t, "--processes", "--data", data))
@@ -130,7 +131,7 @@ func (d *devRun) pidOf(t *testing.T, id string) int {
 
 // TestDevSettingsAndOrders checks in both modes that the flags reach the gateway, and who may give orders.
 func TestDevSettingsAndOrders(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	for _, processes := range []string{"--processes=false", "--processes"} {
 		t.Run(processes, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -91,7 +92,7 @@ func (l *lossy) Write(b []byte) (int, error) {
 // TestDetour cuts the path between a client and one node, while the rest of the cluster reaches the node. Every request
 // must succeed, and every increment must be applied once.
 func TestDetour(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startInProcess(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 32})
 	n2 := f.Topology().Of(local.Node)[1]
@@ -141,7 +142,7 @@ func TestDetour(t *testing.T) {
 // TestDistantNodeIsReachedAgain: a new connection to the only node takes longer than the first check of a path allows.
 // After a short break, the client must find that the path works.
 func TestDistantNodeIsReachedAgain(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
 	p := newPath(f.Topology().First(local.Node).Listen)

@@ -25,6 +25,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // devRun is a `kring dev` process, started as from a terminal.
@@ -143,7 +144,7 @@ func (d *devRun) ok(t *testing.T, args ...string) string {
 }
 
 func TestDevCommands(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	d := startDev(t)
 	require.Contains(t, d.ok(t, "status"), "healthy")
@@ -286,7 +287,7 @@ func lineOf(t *testing.T, output, word string) string {
 }
 
 func TestDevProcesses(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "cluster")
 	// The members must not inherit this setting from the process that starts them. Otherwise every node would open a

@@ -1,5 +1,5 @@
 // Package e2e holds the tests of whole clusters. They run a cluster in one process, or as processes of the real binary
-// that they kill and restart. The package has no code of its own. With -short, these tests are skipped.
+// that they kill and restart. The package has no code of its own. With -short, nearly all are skipped.
 //
 // Tests that mostly wait run in parallel. Those that measure, or that need both cores, run alone.
 //

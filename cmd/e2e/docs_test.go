@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // documented is the address of the cluster in the examples of the README and the docs.
@@ -28,7 +30,7 @@ func blocks(t *testing.T, page, language string) (code []string) {
 // TestDocumentedExamples runs the README's commands and the program on the Go client's page. Only the address, the
 // directory and the size of the load test differ.
 func TestDocumentedExamples(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	data := t.TempDir()
 	d := startDev(t, "--data", data)

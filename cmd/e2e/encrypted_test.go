@@ -27,6 +27,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // startEncrypted is startProcesses with ports for TLS at the last gateway. env is added to that gateway's environment.
@@ -131,7 +132,7 @@ func (f *fixture) gatewayShows(t *testing.T, line string) {
 
 // TestClientsThatLeave runs each case with and without TLS.
 func TestClientsThatLeave(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true})
 	signal := func(s syscall.Signal) { require.NoError(t, syscall.Kill(f.Handle("n1").Pid(), s)) }

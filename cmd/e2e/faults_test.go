@@ -19,6 +19,7 @@ import (
 	"github.com/kringdb/kring/cmd/e2e/internal/breakage"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // kinds returns the kinds in KRING_E2E_KINDS, which are separated by commas, or standard if that is not set.
@@ -57,7 +58,7 @@ var firstKinds = []faults.Kind{faults.KillNode, faults.MovedCopies, faults.CutBo
 // TestFaults injects each fault once that the simulation of clusters lacks or only imitates: signals, real links and real disks. The seed
 // is fixed. -seed and `make soak` select others.
 func TestFaults(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	chosen := kinds(slices.Concat(firstKinds, []faults.Kind{
 		faults.PauseShort, faults.PauseLease, faults.CutOff, faults.DiskFull, faults.CopiedDirectory, faults.CopiedMember, faults.StuckLog,
 	})...)
@@ -75,6 +76,7 @@ func TestFaults(t *testing.T) {
 
 // TestSoak runs every kind of fault for the duration in KRING_E2E_SOAK: `make soak`.
 func TestSoak(t *testing.T) {
+	slowtest.Mark(t)
 	text := os.Getenv("KRING_E2E_SOAK")
 	if text == "" {
 		t.Skip("KRING_E2E_SOAK says for how long: use make soak")

@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/coordinator"
 	"github.com/kringdb/kring/internal/sheet"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestFigures takes the measurements for bench/results, most on 5 nodes with the default settings. Run it with
@@ -32,6 +33,7 @@ import (
 //   - KRING_FIGURES_CALM: how long the client latency is measured before that (30s)
 //   - KRING_FIGURES_RATE: the clients' requests a second (half of the machine's peak rate)
 func TestFigures(t *testing.T) {
+	slowtest.Mark(t)
 	if os.Getenv("KRING_E2E_FIGURES") == "" {
 		t.Skip("KRING_E2E_FIGURES asks for them: use make figures")
 	}

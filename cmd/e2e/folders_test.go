@@ -17,12 +17,13 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // TestFoldersMatchAModel compares the pages, streams and counts of random listings with a sorted map.
 func TestFoldersMatchAModel(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 16})
 	c, err := client.Open(t.Context(), client.Config{Seeds: client.StaticSeeds(f.bases[0])})

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // memoryLimit returns the variable that gives a gateway the sizes of a container with so many MiB.
@@ -80,7 +81,7 @@ local t = times(s) `
 
 // TestGatewayStaysWithinItsMemory sends each grower from many clients at once.
 func TestGatewayStaysWithinItsMemory(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	const mib, clients = 256, 20
 	f := startEncrypted(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true}, memoryLimit(mib))
 	large := strings.Repeat("x", 1e6)

@@ -19,11 +19,12 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestGrafanaShowsAJoin asks a real Prometheus for every panel of the dashboard, while a node joins and afterwards.
 func TestGrafanaShowsAJoin(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	program, err := exec.LookPath("prometheus")
 	if err != nil {

@@ -32,7 +32,6 @@ type source struct {
 
 func needRedisServer(t *testing.T) {
 	t.Helper()
-	skipIfShort(t)
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		require.NotEqual(t, "required", os.Getenv("KRING_TEST_REDIS"), err)
 		t.Skip("needs redis-server 7.0 or later")

@@ -29,6 +29,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
 )
 
@@ -161,6 +162,7 @@ func requireContains(t *testing.T, text string, parts ...string) {
 }
 
 func TestImportFromRedis(t *testing.T) {
+	slowtest.Mark(t)
 	needRedisServer(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true, RedisFlush: true})
@@ -443,6 +445,7 @@ func importFromCluster(t *testing.T, i *importing) {
 
 // TestImportThroughFaults kills a node, pauses two, and kills the command twice. KRING_E2E_KEYS=1000000 gives the full run.
 func TestImportThroughFaults(t *testing.T) {
+	slowtest.Mark(t)
 	needRedisServer(t)
 	t.Parallel()
 	n := max(keyCount(t), 12_000) // the hash needs several requests

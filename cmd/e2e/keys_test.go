@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // weird is an unusual key with its paths. They follow /v1/kv/ and are sent unchanged.
@@ -109,7 +110,7 @@ func random(t *testing.T, n int) []byte {
 }
 
 func TestOneProcess(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	f := startInProcess(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1})
 	t.Run("values", func(t *testing.T) { testValues(t, f) })
 	t.Run("keys", func(t *testing.T) { testKeys(t, f) })

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 )
@@ -28,7 +29,7 @@ const (
 // repair is to restart the killed member. In the end, copies must be even and no acknowledged write lost. No copy may
 // be removed before another one is complete.
 func TestKillsDuringMoves(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: killPartitions}, isolation{later: []string{joiner}})
 	watch := watchMoves(t, b.fixture)

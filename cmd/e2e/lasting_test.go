@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // ill is the node with the lasting condition. It has the small disk.
@@ -100,7 +101,6 @@ func (f *fixture) succeeds(t *testing.T, args ...string) string {
 // startFour starts four nodes. Only a test makes one of them slow.
 func startFour(t *testing.T, i isolation) *breakable {
 	t.Helper()
-	skipIfShort(t)
 	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 4, Gateways: 1, Partitions: 32}, i)
 	b.succeeds(t, "sideline", "--auto", "off")
 	b.putAll(t, 200, 16<<10)
@@ -110,6 +110,7 @@ func startFour(t *testing.T, i isolation) *breakable {
 // The following tests are cells of the simulation in coordinator/internal/liveness, with real processes. They keep its model true.
 
 func TestJobsBesideASidelinedNode(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	b := startFour(t, isolation{})
 	b.befall(t, "sidelined")
@@ -133,6 +134,7 @@ func TestJobsBesideASidelinedNode(t *testing.T) {
 }
 
 func TestJobsBesideAFullDisk(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	b := startFour(t, isolation{smallDisks: possible(t, nil).smallDisks})
 	b.befall(t, "full-disk")
@@ -148,6 +150,7 @@ func TestJobsBesideAFullDisk(t *testing.T) {
 }
 
 func TestPrimariesStayInTheirZone(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	b := startFour(t, isolation{zones: map[string]string{"n1": "a", "n2": "b", "n3": "c", "n4": "a"}})
 	code, out := b.kring(t, "primaries", "x")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -73,7 +74,7 @@ func requireFinding(t *testing.T, want string, err error) {
 }
 
 func TestRESTLoadFindsFlaws(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4})
 	for flaw, want := range map[string]string{
@@ -114,6 +115,7 @@ func (f flawedRedis) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 
 // TestRedisLoadFindsFlaws breaks redis-server once in each case: it changes the keys or the answer after a command.
 func TestRedisLoadFindsFlaws(t *testing.T) {
+	slowtest.Mark(t)
 	needRedisServer(t)
 	t.Parallel()
 	const increment, pair, end = "hincrby single", "eval " + addToPair, "hgetall left" // check begins with the last one

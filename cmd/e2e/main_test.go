@@ -67,13 +67,6 @@ func TestMain(m *testing.M) {
 	}())
 }
 
-func skipIfShort(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("whole clusters take seconds")
-	}
-}
-
 // keyCount returns the number of keys that a test writes.
 func keyCount(t *testing.T) int {
 	t.Helper()

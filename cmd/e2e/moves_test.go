@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // movedWithin bounds the time until all copies are in their places.
@@ -22,7 +23,7 @@ const movedWithin = 3 * time.Minute
 // TestANodeJoins adds a sixth node to a cluster under load. No request may fail and no key
 // may be lost. Afterwards, copies and primaries must be even.
 func TestANodeJoins(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	f := startWithout(t, local.Request{Coordinators: 3, Nodes: 6, Gateways: 2, Partitions: 256}, "n6")
 	n := keyCount(t)
 	require.NoError(t, each(t, n, func(ctx context.Context, i int) error { return f.putInTheEnd(ctx, i, 0) }))

@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -51,6 +52,7 @@ func (i *importing) save(t *testing.T, name, text string) {
 
 // TestMovingIn follows the page docs/moving-in.md. It skips each source whose programs are not in PATH.
 func TestMovingIn(t *testing.T) {
+	slowtest.Mark(t)
 	needRedisServer(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true, RedisFlush: true})

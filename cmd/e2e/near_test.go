@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // threeZones has the zones of the first three nodes and gateways.
@@ -47,7 +48,7 @@ func (f *fixture) awaitNearReads(t *testing.T, gateway int, read func(i int)) {
 
 // TestNearReads has all primaries in zone a. It writes through the gateway there, and reads through the one in zone b.
 func TestNearReads(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	b := startBreakable(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 8, Redis: true}, isolation{zones: threeZones})
 	b.succeeds(t, "sideline", "--auto", "off")

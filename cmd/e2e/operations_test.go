@@ -13,6 +13,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // drainWithin bounds a drain of a small node on a busy machine.
@@ -22,7 +23,7 @@ const drainWithin = 2 * time.Minute
 // continue under its ID, the waiting command must succeed, and no request may fail. Then the node is removed, and the
 // cluster must refuse its directory.
 func TestDrainAndRemove(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	const leaving = "n4"
 	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 4, Gateways: 2})

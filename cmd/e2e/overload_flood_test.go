@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 const (
@@ -46,6 +48,7 @@ func (f flood) run(c *cell) (statuses map[int]int) {
 
 // TestFloodProcess is the process of flood.run.
 func TestFloodProcess(t *testing.T) {
+	slowtest.Mark(t)
 	described := os.Getenv(floodVariable)
 	if described == "" {
 		t.Skip("TestLoadPatterns starts it")

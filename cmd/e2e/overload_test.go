@@ -21,6 +21,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // loadPatterns are the rows of TestLoadPatterns.
@@ -53,7 +54,7 @@ const usualCells = `^(burst,100,256,tls|loop,100,256,plain|flood,100,256,plain)$
 // TestLoadPatterns runs the cells whose names match KRING_E2E_CELLS. With KRING_E2E_CELLS=. it runs all.
 // The variable also promises an idle machine: only then does a flood have goals for time.
 func TestLoadPatterns(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	wanted, set := os.LookupEnv("KRING_E2E_CELLS")
 	if !set {
 		wanted = usualCells

@@ -14,13 +14,14 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
 )
 
 // TestPagesAreNoKeys stores two trees and a value. Every command, route and view that lists or counts keys must see three keys.
 // A new one belongs in this test.
 func TestPagesAreNoKeys(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	ports, err := freeport.Find(1)
 	require.NoError(t, err)

@@ -9,11 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestPictures takes pictures of the demonstration for a review, and makes the README's animation. Run `make pictures` on an
 // otherwise idle machine.
 func TestPictures(t *testing.T) {
+	slowtest.Mark(t)
 	directory := os.Getenv("KRING_E2E_PICTURES")
 	if directory == "" {
 		t.Skip("set KRING_E2E_PICTURES to the directory for them")

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // maxAttempts bounds the attempts to write one key. On a busy machine, a write may take longer than a request waits.
@@ -22,7 +23,7 @@ const maxAttempts = 5
 const callers = 32
 
 func TestProcesses(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2})
 	n := keyCount(t)

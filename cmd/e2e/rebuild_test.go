@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -120,7 +121,7 @@ func (a *absence) lose(t *testing.T) rebuilt {
 // no copy moves, and no snapshot is sent. After a longer absence, all other nodes send and receive the copies of the
 // absent node.
 func TestAbsence(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	a := startAbsence(t, 4000, 1<<10, 128)
 	var short restarted
@@ -149,7 +150,7 @@ func TestAbsence(t *testing.T) {
 // TestZones starts with 2 nodes in each of three zones. One zone gets a third node, and then a node fails and returns.
 // The three copies of a partition must always be in three zones. The planner's test (TestZonesAreKeptApart) covers larger zones.
 func TestZones(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	const size, partitions = 2, 64
 	i := isolation{zones: map[string]string{}}

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -22,7 +23,7 @@ import (
 // in-sync sets before the last writes. Then one of the abandoned nodes returns with its old disk, and the other with an
 // empty one. Neither may bring back old data.
 func TestRecover(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 1, Partitions: 64})
 	const n = 300

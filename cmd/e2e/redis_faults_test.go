@@ -9,11 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestRedisUnderFaults runs HINCRBY, scripts and WATCH through two gateways, while it kills and stops members.
 func TestRedisUnderFaults(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true})
 	ctx, clients := t.Context(), []*redis.Client{redisClient(t, f.redis[0], 3, 1), redisClient(t, f.redis[1], 2, 1)}

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // counterOp is one operation on a counter. Its times come from a logical clock.
@@ -63,6 +64,7 @@ func checkCounter(history []counterOp) error {
 }
 
 func TestCheckCounter(t *testing.T) {
+	slowtest.Mark(t)
 	add, doubt := counterOp{begin: 1, end: 2, adds: true, value: 1}, counterOp{begin: 3, adds: true, uncertain: true}
 	require.NoError(t, checkCounter([]counterOp{add, doubt, {begin: 4, end: 5, value: 1}, {begin: 6, end: 7, value: 2}}))
 	require.ErrorContains(t, checkCounter([]counterOp{add, {begin: 3, end: 4, adds: true, value: 1}}), "lost")

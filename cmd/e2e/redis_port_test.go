@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/freeport"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func requirePong(t *testing.T, address string) {
@@ -29,6 +30,7 @@ func requirePong(t *testing.T, address string) {
 }
 
 func TestEveryGatewayHasARedisPort(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 1, Gateways: 2, Partitions: 4, Redis: true, RedisKeyOrder: true})
 	require.Len(t, f.redis, 2)
@@ -38,6 +40,7 @@ func TestEveryGatewayHasARedisPort(t *testing.T) {
 }
 
 func TestDevOpensARedisPort(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	ports, err := freeport.Find(1)
 	require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // redisClient returns a go-redis client that sends no command twice.
@@ -29,7 +30,7 @@ func redisClient(t *testing.T, address string, protocol, db int) *redis.Client {
 
 // TestRedisClients uses two gateways with go-redis and redis-py, and then reads the same keys over REST and from a backup.
 func TestRedisClients(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 3, Gateways: 2, Partitions: 16, Redis: true, RedisFlush: true})
 	ctx, first, second := t.Context(), redisClient(t, f.redis[0], 3, 0), redisClient(t, f.redis[1], 2, 0)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -96,6 +97,7 @@ func TestChangelogHasTheReleases(t *testing.T) {
 
 // The guides describe commands and flags that older releases lack, and the module's path is no published address.
 func TestManualInstallsItsOwnCheckout(t *testing.T) {
+	slowtest.Mark(t)
 	guides, err := filepath.Glob("../../docs/*.md")
 	require.NoError(t, err)
 	require.NotEmpty(t, guides)

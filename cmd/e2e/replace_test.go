@@ -11,13 +11,14 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestReplace replaces a node with data while clients read and write, as docs/operations.md describes. No write may be
 // lost, and no copy may be removed before another is complete. Every copy must move once, and the old node's process
 // must exit.
 func TestReplace(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	const old, by, keys, valueBytes = "n3", "n5", 3000, 1 << 10
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2, Partitions: 64}, isolation{later: []string{by}})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/bench/faults"
 	"github.com/kringdb/kring/cmd/internal/local"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestRollingRestart restarts every node in turn under a load of inserts, as docs/operations.md describes. No request
@@ -24,7 +25,7 @@ import (
 //
 // KRING_E2E_ROUNDS is the number of rounds (1).
 func TestRollingRestart(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	b := startBreakable(t, local.Request{Coordinators: 3, Nodes: 5, Gateways: 2}, isolation{})
 	rounds := setting(t, "KRING_E2E_ROUNDS", 1, strconv.Atoi)
 	untilNotVoid(t, func(int) (void string) { return b.rollingRestart(t, rounds) })

@@ -28,6 +28,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -37,7 +38,7 @@ import (
 // KRING_E2E_RELEASE names another release, and KRING_E2E_BUILD a release in place of this build. -seed selects other requests,
 // and KRING_E2E_KEYS their number, of which a third is sent.
 func TestSameAnswersAsTheRelease(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	seed := seeded.One(t, 1)
 	from, upTo := newestRelease(t), cmp.Or(os.Getenv("KRING_E2E_BUILD"), unreleased)

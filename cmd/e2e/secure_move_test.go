@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // securable is a cluster of processes without identities, which then gets them.
@@ -80,7 +81,7 @@ func (s *securable) kring(t *testing.T, args ...string) (output string, err erro
 // TestMoveToTLS gives a running cluster identities, replaces them, and then closes the cluster to everybody without a
 // token. No request fails meanwhile, nor while all coordinators are down.
 func TestMoveToTLS(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	s := startSecurable(t)
 	a, err := identity.NewAuthority(local.Name, 365*24*time.Hour)

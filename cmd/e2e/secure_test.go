@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -42,7 +43,7 @@ func (d *devRun) with(token string) *devRun {
 }
 
 func TestSecureDev(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	d, token := startSecure(t)
 	_, code := d.kring(t, nil, "put", "shop/1", "a")
 	require.Equal(t, exit.Failed, code, "without a token")
@@ -139,7 +140,7 @@ func testGoClient(t *testing.T, d *devRun, token string, revoke func()) {
 
 // TestDashboardAsksForToken enters a wrong token in the page, then the right one, and adds a node.
 func TestDashboardAsksForToken(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	page := browser.Open(t)
 	d, token := startSecure(t)

@@ -11,11 +11,12 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestSideline follows an operator who sidelines a node and loses another one. The result depends on no latency.
 func TestSideline(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	data := filepath.Join(t.TempDir(), "cluster")
 	d := startDev(t, "--data", data)
@@ -50,7 +51,7 @@ func TestSideline(t *testing.T) {
 // TestSlowNodeIsSidelined makes a node slow as a newcomer would. On a busy machine, all nodes may be slow for a while. The test then
 // takes longer.
 func TestSlowNodeIsSidelined(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	data := filepath.Join(t.TempDir(), "cluster")
 	d := openDashboard(t, browser.Open(t), startDev(t, "--data", data))
 	d.dev.ok(t, "dev", "slow", "n3", "--data", data)

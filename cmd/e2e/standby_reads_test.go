@@ -13,13 +13,14 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // TestStandbyReadsAndGaps checks what clients see at a standby, also while a collection is half applied, and after a gap.
 func TestStandbyReadsAndGaps(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	request := local.Request{Coordinators: 1, Nodes: 1, Gateways: 1, Partitions: 4, Redis: true}
 	source := startInProcess(t, request)

@@ -14,12 +14,13 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestClientsFollowASwitch checks what clients and balancers learn during a planned switch. If HAProxy is installed, they go through
 // the configuration of docs/standby.md.
 func TestClientsFollowASwitch(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	request := local.Request{Coordinators: 1, Nodes: 1, Gateways: 2, Partitions: 4, Redis: true}
 	p, ctx := startStandbyPair(t, startInProcess(t, request), startInProcess(t, request)), t.Context()

@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/standby"
 	"github.com/kringdb/kring/internal/backoff"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestStandby runs a bank, a job queue, renamed collections and renewed short TTLs, while members of both clusters, the continuous backup
@@ -25,7 +26,7 @@ import (
 //
 // KRING_E2E_STANDBY=10m adds random faults for that time, and also demands that at most 4 s of writes are lost. -seed selects them.
 func TestStandby(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	duration, random := setting(t, "KRING_E2E_STANDBY", 0, time.ParseDuration), rand.New(rand.NewPCG(seeded.One(t, 1), 80))
 	if duration == 0 {
 		t.Parallel()

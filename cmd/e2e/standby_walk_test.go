@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/backup/target/s3test"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // region is a secure cluster with an operator's shell.
@@ -57,7 +58,7 @@ func serveBackupsBucket(t *testing.T) (env []string) {
 // TestStandbyStories runs the examples of docs/standby.md with secure clusters and an encrypted bucket. The first region is lost. The way
 // back ends with a planned switch, which a real Redis client follows.
 func TestStandbyStories(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	python, dir := pythonWithRedis(t), t.TempDir()
 	kring, err := binary()

@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -26,7 +27,7 @@ const storyPartitions = 16
 // TestHeadlinesAreTrue kills each number of nodes in clusters of 1 to 5 nodes. The page must tell how many partitions refuse
 // the writes of a client, and how many copies the cluster has. The page is also asked with its clock minutes and hours later.
 func TestHeadlinesAreTrue(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	page := browser.Open(t)
 	for nodes := 1; nodes <= 5; nodes++ {

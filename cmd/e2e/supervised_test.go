@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/resources"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/concern"
 )
 
@@ -54,7 +55,7 @@ func hasConcern(c *api.Cluster, kind concern.Kind, member string) bool {
 // TestStopWaitsForTheOtherCopies signals a node while another one is down. Then it signals all nodes, which must not wait
 // for each other.
 func TestStopWaitsForTheOtherCopies(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	c := startSupervised(t)
 	require.NoError(t, c.Kill("n1"))
@@ -78,7 +79,7 @@ func TestStopWaitsForTheOtherCopies(t *testing.T) {
 // TestLostCoordinatorFoundsNoCluster empties the directory of the only coordinator. It must wait, and accept a rebuild in
 // that directory.
 func TestLostCoordinatorFoundsNoCluster(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	c := startSupervised(t)
 	const n = 50

@@ -25,12 +25,13 @@ import (
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
 
 // TestTransactionsOverAnyKeys uses a cluster with one copy of each partition. So no failover ends a lock of a paused node.
 func TestTransactionsOverAnyKeys(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	f := startProcesses(t, local.Request{Coordinators: 1, Nodes: 2, Gateways: 1, Partitions: 64, Replicas: 1})
 	t.Run("command", func(t *testing.T) { testTransactionCommand(t, f) })

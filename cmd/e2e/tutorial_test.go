@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // step is a command or a program of a guide, and what the page says that it prints.
@@ -56,7 +58,6 @@ func (s *step) pattern(address string) string {
 
 // TestTutorial follows the tutorial, and compares what each step prints with the page.
 func TestTutorial(t *testing.T) {
-	skipIfShort(t)
 	t.Parallel()
 	for _, needed := range []string{"curl", "python3", "node"} {
 		if _, err := exec.LookPath(needed); err != nil {
@@ -70,7 +71,7 @@ func TestTutorial(t *testing.T) {
 
 // TestGuides does the same for the examples of other guides that need only a new cluster.
 func TestGuides(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	if _, err := exec.LookPath("python3"); err != nil {
 		t.Skip("the guides need python3")

@@ -16,6 +16,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/rest"
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -83,13 +84,19 @@ func (u *upgradable) underLoad(t *testing.T, gateway int, old bool, ids ...strin
 	})
 }
 
-func TestUpgradeFromTheFirstRelease(t *testing.T) { testUpgrade(t, firstRelease(t)) }
+func TestUpgradeFromTheFirstRelease(t *testing.T) {
+	slowtest.Mark(t)
+	testUpgrade(t, firstRelease(t))
+}
 
-func TestUpgradeFromTheNewestRelease(t *testing.T) { testUpgrade(t, newestRelease(t)) }
+func TestUpgradeFromTheNewestRelease(t *testing.T) {
+	slowtest.Mark(t)
+	testUpgrade(t, newestRelease(t))
+}
 
 // TestMovesBetweenReleases lets an old and a new node join under load. Each must get copies from both releases.
 func TestMovesBetweenReleases(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	t.Parallel()
 	released, dir := releasedBinary(t, newestRelease(t)), t.TempDir()
 	kring, err := binary()
@@ -125,7 +132,6 @@ func TestMovesBetweenReleases(t *testing.T) {
 // testUpgrade upgrades a cluster of a release under load, one member at a time. No request may fail. Members can return
 // to that release until the cluster level is raised.
 func testUpgrade(t *testing.T, from release) {
-	skipIfShort(t)
 	t.Parallel()
 	u := startReleased(t, from)
 	var before api.Cluster

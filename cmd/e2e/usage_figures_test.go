@@ -23,6 +23,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/internal/stats"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -93,6 +94,7 @@ func loadSkewed(t *testing.T, c *client.Client, n int) {
 // TestUsageFigures measures the time and the error of kring du, and the latency of clients beside it. KRING_E2E_USAGE is the
 // number of keys. With KRING_E2E_USAGE_DATA, they stay in that directory for the next run.
 func TestUsageFigures(t *testing.T) {
+	slowtest.Mark(t)
 	if os.Getenv("KRING_E2E_USAGE") == "" {
 		t.Skip("set KRING_E2E_USAGE=10000000")
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -30,7 +31,7 @@ type applications struct {
 
 // TestWhoIsDoingThis asks who has changed a key, and who causes the load.
 func TestWhoIsDoingThis(t *testing.T) {
-	skipIfShort(t)
+	slowtest.Mark(t)
 	ports, err := freeport.Find(1)
 	require.NoError(t, err)
 	port := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))

@@ -8,9 +8,11 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func TestTouchAndDelPrefix(t *testing.T) {
+	slowtest.Mark(t)
 	address := startCluster(t, 3, 4)
 	run := func(want int, line string) string {
 		t.Helper()

@@ -17,6 +17,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/local"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // startCluster runs a whole cluster in this process, and returns the address of its gateway.
@@ -74,9 +75,7 @@ func header(random *rand.Rand) string {
 // TestExportsImportEverywhere: what one cluster exports, a cluster of another size imports, whatever the keys and values
 // hold.
 func TestExportsImportEverywhere(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs two clusters")
-	}
+	slowtest.Mark(t)
 	seed := uint64(26)
 	random := rand.New(rand.NewPCG(seed, seed))
 	want := map[string]stored{"zeros": {Value: string(make([]byte, 1<<20))}, "empty": {}}

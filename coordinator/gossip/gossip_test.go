@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 const testDeadline = 2 * time.Minute
@@ -108,6 +109,7 @@ func named(id string, join ...string) func(*Config) {
 
 // TestUpdatesReachEverybody checks that updates arrive without the full state exchange, which runs every 10 s at most.
 func TestUpdatesReachEverybody(t *testing.T) {
+	slowtest.Mark(t)
 	t.Parallel()
 	const members, updates = 9, 100
 	first := start(t, named("c1"))

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -145,6 +146,7 @@ func TestRestartWithAFullDiskMovesNoData(t *testing.T) {
 // a live copy that it needs, and only nodes that may receive copies get them. After all changes are applied and all
 // joiners have caught up, re-replications end. Every partition with a live copy then has as many copies as the nodes allow.
 func TestRereplicationHoldsForAnyTable(t *testing.T) {
+	slowtest.Mark(t)
 	rapid.Check(t, func(t *rapid.T) {
 		table := drawTable(t)
 		v := drawView(t, table)

@@ -11,6 +11,7 @@ import (
 	hdr "github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -87,6 +88,7 @@ func mean(of []float64) float64 {
 // TestThrottleConverges lets the p99 rise with the rate in different ways. The throttle must find the rate at which client
 // latency reaches its limit, and stay near it.
 func TestThrottleConverges(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range uint64(5) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		calm := 8 + 42*rng.Float64()        // in milliseconds

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/ablation"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 const (
@@ -19,6 +20,7 @@ const (
 )
 
 func TestAblations(t *testing.T) {
+	slowtest.Mark(t)
 	var cases []ablation.Case
 	add := func(factor string, off func() func(), load func(*testing.T) float64) {
 		cases = append(cases, ablation.Case{Factor: factor, Off: off, Load: load})

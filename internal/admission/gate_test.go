@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // cluster is a model on virtual time: one queue with a capacity, and then a delay.
@@ -125,6 +127,7 @@ func virtual(t *testing.T, name string, test func(t *testing.T)) {
 }
 
 func TestOverloadKeepsTheCapacity(t *testing.T) {
+	slowtest.Mark(t)
 	for _, load := range []struct {
 		capacity, rate int
 		unnoticed      time.Duration

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -188,6 +189,7 @@ func TestEnoughTimeGivesExactFigures(t *testing.T) {
 
 // Each part is a case in which a plain sample of partitions is wrong.
 func TestEstimateOfSkewedData(t *testing.T) {
+	slowtest.Mark(t)
 	random, m := rand.New(rand.NewPCG(1, 1)), newMemory(64)
 	tenants := rand.NewZipf(random, 1.3, 1, 40)
 	for i := range 200_000 {

@@ -9,6 +9,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/txn"
 )
@@ -352,7 +353,8 @@ var acrossAblations = []ablation{
 
 // TestAblationsAcross is TestAblations for the rules of package txn.
 func TestAblationsAcross(t *testing.T) {
-	if testing.Short() || raced {
+	slowtest.Mark(t)
+	if raced {
 		t.Skip("long, and without goroutines of its own")
 	}
 	for _, profile := range []func(*profile){crossingFailovers, crossingEchoes, crossingDeposed, crossingCalmly, crossingExpiries} {

@@ -365,7 +365,7 @@ const nearSeeds = 2000
 
 // TestAblationsNear is TestAblations for the rules of near reads. Each ablation must lead to a wrong answer.
 func TestAblationsNear(t *testing.T) {
-	if testing.Short() || raced {
+	if raced {
 		t.Skip("long, and without goroutines of its own")
 	}
 	for i := range nearAblations {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/ring"
 )
@@ -639,7 +640,8 @@ func agreeBlindly(l *link, f *Frame) {
 // before the epoch's no-op. So an ack of the no-op cannot be durable before the promise. No primary opens without that
 // ack (rule 7).
 func TestAblations(t *testing.T) {
-	if testing.Short() || raced {
+	slowtest.Mark(t)
+	if raced {
 		t.Skip("long, and without goroutines of its own")
 	}
 	// With no rule removed, the same profiles must show no violation. Otherwise the violations below would prove

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 var (
@@ -27,6 +28,7 @@ func TestMain(m *testing.M) {
 // TestSimulator runs the protocol on simulated nodes, disks, clocks and networks; see world. With a single seed, it prints
 // every message.
 func TestSimulator(t *testing.T) {
+	slowtest.Mark(t)
 	first, seeds := seeded.Range(1, 2000)
 	if seeds == 1 {
 		w := newWorld(first, nil, true)
@@ -38,7 +40,7 @@ func TestSimulator(t *testing.T) {
 		return
 	}
 	count := int(seeds)
-	if testing.Short() || raced {
+	if raced {
 		count = min(count, 200)
 	}
 	var seen [sightings]int

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -102,6 +103,7 @@ func TestWrittenValuesAreKept(t *testing.T) {
 // TestCachedReadsAreNeverOld checks that a read returns no older value than the one that was applied when the read
 // began. Meanwhile others read, write and delete the keys, and the cache evicts values.
 func TestCachedReadsAreNeverOld(t *testing.T) {
+	slowtest.Mark(t)
 	for _, bytes := range []int64{2 << 10, 1 << 20} {
 		t.Run(fmt.Sprint(bytes), func(t *testing.T) { readWhileApplied(t, cachedStore(t, bytes)) })
 	}

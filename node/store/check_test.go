@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -86,6 +87,7 @@ func flipInPlace(t *testing.T, fs vfs.FS, name string, at int) {
 
 // TestCheckTableIgnoresTheCache flips bits in a table whose blocks are all cached.
 func TestCheckTableIgnoresTheCache(t *testing.T) {
+	slowtest.Mark(t)
 	fs := vfs.NewMem()
 	l := newLarge(t, largeOptions(fs))
 	for i := range 100 {

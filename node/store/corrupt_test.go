@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -78,6 +79,7 @@ func reopen(fs vfs.FS) (store.Store, error) {
 // TestBitFlipInLog flips bits throughout the log. The next start must report each flip, unless the bit lies behind the
 // last frame of a segment. In that case, all durable entries must still be there.
 func TestBitFlipInLog(t *testing.T) {
+	slowtest.Mark(t)
 	t.Run("closed", func(t *testing.T) { flipLog(t, stopped(t)) })
 	t.Run("crashed", func(t *testing.T) {
 		fs := stopped(t)

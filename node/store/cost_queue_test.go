@@ -5,9 +5,12 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func TestCostOfAQueue(t *testing.T) {
+	slowtest.Mark(t)
 	compareCosts(t, func(m *metered) {
 		pieces := 0
 		for job := 0; job < 25_000; job += 100 {

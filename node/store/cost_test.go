@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -224,6 +225,7 @@ var costPatterns = map[string]func(m *metered){
 // second flush, Pebble itself rewrites its first level, which is all of so small a store. A pattern with several flushes
 // therefore writes some megabytes, as it would between real flushes.
 func TestCostOfPatterns(t *testing.T) {
+	slowtest.Mark(t)
 	for name, pattern := range costPatterns {
 		t.Run(name, func(t *testing.T) { compareCosts(t, pattern) })
 	}

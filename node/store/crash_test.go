@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -32,10 +33,8 @@ var (
 //
 // A seed fixes the workloads and what each cut loses, but not how the store's goroutines are scheduled.
 func TestCrash(t *testing.T) {
+	slowtest.Mark(t)
 	limit := *crashFor
-	if testing.Short() {
-		limit /= 8
-	}
 	cuts, rounds, flipped := 0, 0, 0
 	until := time.Now().Add(limit)
 	for seed := range seeded.Each(t, 1, 1<<32) {

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
 )
@@ -59,6 +60,7 @@ func TestMeasureCopy(t *testing.T) {
 
 // Hash tags lie behind the ordinary keys. One compresses well, and the other has few records with large values.
 func TestSamplesFindHashTags(t *testing.T) {
+	slowtest.Mark(t)
 	l := newLarge(t, store.Options{FS: vfs.NewMem(), SeparateBytes: 32 << 10})
 	for i := range 1500 {
 		l.put(fmt.Sprint("key/", i), storetest.Noise(uint64(i), 16<<10))

@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
 )
@@ -241,6 +242,7 @@ func latest(t *testing.T, fs vfs.FS, dir, prefix string) string {
 // is marked, it must never open as the old store again. The old files must stay complete, and the new store must belong
 // to the same node and cluster.
 func TestQuarantineCut(t *testing.T) {
+	slowtest.Mark(t)
 	disk, old := accepted(t)
 	type moment struct {
 		fs       *vfs.MemFS

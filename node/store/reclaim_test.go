@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -110,6 +111,7 @@ func TestReclaimWaitsForSnapshots(t *testing.T) {
 // TestReclaimGoesOnAfterACrash cuts the power while the data of dropped partitions is still on the disk, before or
 // after a flush has deleted it in Pebble. The next start must free the space.
 func TestReclaimGoesOnAfterACrash(t *testing.T) {
+	slowtest.Mark(t)
 	for _, deleted := range []bool{false, true} {
 		fs := vfs.NewCrashableMem()
 		h := crowded(t, fs)

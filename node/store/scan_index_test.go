@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/internal/repair"
 	"github.com/kringdb/kring/node/store"
@@ -247,6 +248,7 @@ func (l *listed) check(sorted []string) {
 // TestListingsMissNoKey compares listings with a sorted map, while keys arrive and leave in all ways. A restore writes its keys as
 // entries, as clients do. TestListingsFindRepairedKeys has a repair that brings keys which the store has never seen.
 func TestListingsMissNoKey(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range uint64(3) {
 		l := newListed(t, seed, 48+24*int(seed))
 		events := []func(){

@@ -10,6 +10,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -18,6 +19,7 @@ import (
 
 // TestScanMatchesAModel compares listings with a sorted map, while keys are written, deleted and flushed.
 func TestScanMatchesAModel(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 7))
 		h := storetest.NewHandle(t, store.NewMemory(store.Options{}))

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -166,6 +167,7 @@ func TestValueFilesWithoutLinks(t *testing.T) {
 }
 
 func TestDeletedSmallValuesFreeAFullDisk(t *testing.T) {
+	slowtest.Mark(t)
 	const keys = 2000
 	q := newQuotaFS(1 << 30)
 	options := largeOptions(q)

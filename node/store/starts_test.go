@@ -7,10 +7,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 )
 
 func TestStarts(t *testing.T) {
+	slowtest.Mark(t)
 	fs := stopped(t)
 	open := func() (own uint64, before []uint64, s store.Store) {
 		s, err := reopen(fs)

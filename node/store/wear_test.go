@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/node/store/storetest"
@@ -168,6 +169,7 @@ func TestListingEndsWithItsCaller(t *testing.T) {
 }
 
 func TestCleanersContinueBehindTheirTombstones(t *testing.T) {
+	slowtest.Mark(t)
 	answered := func(millis uint64) func(int, *entry.Entry) {
 		return func(_ int, e *entry.Entry) {
 			e.HybridTime, e.Idempotency = millis<<16, &entry.Idempotency{Key: fmt.Append(nil, e.Seq), Hash: []byte("12345678")}

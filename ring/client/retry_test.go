@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
@@ -168,6 +169,7 @@ func TestRefusalsAreTriedAgainUnderOneRequestID(t *testing.T) {
 }
 
 func TestGivingUpSaysWhenToComeBack(t *testing.T) {
+	slowtest.Mark(t)
 	c, n, _ := cluster(t, Config{}, failing(1<<60, kverr.Busy))
 	for code, want := range map[kverr.Code]kverr.Code{
 		kverr.Busy: kverr.Busy, kverr.Unavailable: kverr.Unavailable, kverr.NotPrimary: kverr.Unavailable,

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/keyfilter"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -284,6 +285,7 @@ func (w *hubWorld) run(seed uint64) error {
 const hubSeeds = 600
 
 func TestHubSimulation(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range uint64(hubSeeds) {
 		require.NoError(t, runHub(seed, func(*hub, *kringv1.FeedResponse) {}), "seed %d", seed)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -58,6 +59,7 @@ type world struct {
 // restore warns of every gap. A target changes its owner only if the old one has saved nothing since the new one's restore.
 // The last moment before a recovery stays until its release, and no other moment is held.
 func TestEveryPromisedMomentRestores(t *testing.T) {
+	slowtest.Mark(t)
 	counts := map[string]int{}
 	seeds := []uint64{3214} // a period ends exactly where --keep-within begins
 	first, count := seeded.Range(0, 42)

@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -41,6 +42,7 @@ type history struct {
 // moment, that moment restores to the cluster's keys until it is pruned. The last moment before a loss is never pruned
 // before its release, and a cluster without losses has no held moment.
 func TestExitZeroMeansTheKeys(t *testing.T) {
+	slowtest.Mark(t)
 	public, secret := testKeys(t)
 	var increments, restores, streamed, held int
 	first, count := seeded.Range(0, 42)

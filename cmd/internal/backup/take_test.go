@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/archive"
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/cmd/internal/backup/target"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -66,6 +67,7 @@ func requireMoments(t *testing.T, c *model, to *memory) (complete int) {
 // TestEveryBackupIsOneMoment runs backups while keys change, logs are trimmed, operators drop committed entries, and runs
 // are cut off.
 func TestEveryBackupIsOneMoment(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			c, to, faults := newModel("source", 3, seed), newMemory(), 0

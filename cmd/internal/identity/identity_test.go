@@ -26,6 +26,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/guard"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
@@ -161,6 +162,7 @@ func call(t *testing.T, address, method string, options []grpc.DialOption) *stat
 
 // TestEveryMethodAndRole calls every method with every identity over TLS.
 func TestEveryMethodAndRole(t *testing.T) {
+	slowtest.Mark(t)
 	dir := written(t, "prod", year)
 	address := server(t, Security{File: opened(t, dir, Node)})
 	for _, role := range Roles() {

@@ -9,10 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/datadir"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestNodeLeavesOtherDirectoriesAlone: a node refuses the directory of a coordinator, and one that a coordinator uses.
 func TestNodeLeavesOtherDirectoriesAlone(t *testing.T) {
+	slowtest.Mark(t)
 	open := func(dir string) error {
 		m, err := NewNode(NodeConfig{
 			Common: Common{ID: "n1", ClusterName: "test", Gossip: loopback, Logger: slog.New(slog.DiscardHandler)}, Data: dir, Listen: loopback,

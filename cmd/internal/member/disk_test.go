@@ -24,6 +24,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/internal/freeport"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/entry"
 	"github.com/kringdb/kring/node/store"
 	"github.com/kringdb/kring/ring"
@@ -91,9 +92,6 @@ func testValue(i int) []byte {
 }
 
 func newTestCluster(t *testing.T, fs map[string]vfs.FS) *testCluster {
-	if testing.Short() {
-		t.Skip("a cluster that loses a disk takes seconds")
-	}
 	c := &testCluster{t: t, dir: t.TempDir(), nodes: make(map[string]*running), fs: fs}
 	common := c.common("c1")
 	common.Join = nil
@@ -229,6 +227,7 @@ func (c *testCluster) tables(id string) map[string][]byte {
 // TestDamagedWhileRunning flips bits throughout the tables of two running nodes. Reads and audits find the damage, and no
 // client receives a wrong value. Both nodes repair themselves with the stores that they have.
 func TestDamagedWhileRunning(t *testing.T) {
+	slowtest.Mark(t)
 	c := newTestCluster(t, nil)
 	before := map[string]ring.StoreID{"n1": c.store("n1"), "n2": c.store("n2")}
 	for id := range before {
@@ -251,6 +250,7 @@ func TestDamagedWhileRunning(t *testing.T) {
 // TestSyncFailsWhileRunning checks that a failed sync ends the process at once with the reason, and that the next start
 // continues with the same directory.
 func TestSyncFailsWhileRunning(t *testing.T) {
+	slowtest.Mark(t)
 	trouble := errors.New("the disk is on fire")
 	var fail atomic.Bool
 	fs := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {

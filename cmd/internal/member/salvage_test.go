@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/identity"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/node/store"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
@@ -33,6 +34,7 @@ func (c *testCluster) flipLog(id string) {
 // the readable data of one of them and recovers the cluster from it. Then the coordinators let empty directories replace
 // the damaged ones.
 func TestAllDamaged(t *testing.T) {
+	slowtest.Mark(t)
 	c := newTestCluster(t, nil)
 	// A node that stops leaves each in-sync set that keeps min_insync without it. So the order decides who has the last copies.
 	c.nodes["n1"].cancel()

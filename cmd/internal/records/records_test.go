@@ -12,6 +12,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func options(change func(*Options)) (Options, *[]string) {
@@ -331,6 +332,7 @@ func TestOtherFilesAreNamed(t *testing.T) {
 
 // TestLongLines: a line ends the reading once it is longer than any value, but escapes may take more room.
 func TestLongLines(t *testing.T) {
+	slowtest.Mark(t)
 	o, _ := options(nil)
 	source := &counting{r: io.MultiReader(strings.NewReader(`{"key":"a","value":"`), endless{})}
 	f, err := Open(source, o)

@@ -20,6 +20,7 @@ import (
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/role"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -27,6 +28,7 @@ import (
 // A source has two standbys, or a chain of two. A standby passes no recovery of its source before a printed command releases that,
 // and stops for nothing else. The seed selects the events, but not the scheduling.
 func TestEveryClaimIsTrue(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 0, 40) {
 		inWorld(t, seed, func(w *world) {
 			h := newHistory(w, seed)

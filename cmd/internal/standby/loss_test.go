@@ -14,6 +14,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/backup/readback"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/internal/role"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -83,6 +84,7 @@ func TestStandbyFollowsAReleasedLoss(t *testing.T) {
 }
 
 func TestManifestThatArrivesBeforeItsSegmentsCausesNoLoad(t *testing.T) {
+	slowtest.Mark(t)
 	for name, late := range map[string]string{"segments": "stream/", "segments and markers": "stream"} {
 		t.Run(name, func(t *testing.T) {
 			followingPair(t, func(t *testing.T, p *pair) {

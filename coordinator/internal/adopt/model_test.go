@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -89,6 +90,7 @@ func (d *decisions) step() {
 // these lead. Nodes may have missed any decision since the backup. Even so, the configuration found must not be older
 // than the newest under which a write may have been acknowledged.
 func TestWhateverWasAcknowledgedIsFound(t *testing.T) {
+	slowtest.Mark(t)
 	var nodes []ring.NodeID
 	for i := range 8 {
 		nodes = append(nodes, ring.NodeID(fmt.Sprintf("n%d", i+1)))

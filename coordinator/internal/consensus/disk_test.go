@@ -10,9 +10,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/datadir"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func TestDiskGuardsItsDirectory(t *testing.T) {
+	slowtest.Mark(t)
 	dir := t.TempDir()
 	d, err := OpenDisk(dir, "c1", testLogger("c1"), nil)
 	require.NoError(t, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/kringdb/kring/coordinator/internal/preview"
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -66,6 +67,7 @@ var accounted = map[string]func(*testing.T, *world){
 
 // TestAccountsAgreeWithThePartitionMap compares what operations announce and report with the copies that enter in-sync sets.
 func TestAccountsAgreeWithThePartitionMap(t *testing.T) {
+	slowtest.Mark(t)
 	for _, s := range []shape{{5, 3, 2, []string{"a", "b", "c"}}, {6, 3, 2, nil}, {7, 3, 2, nil}, {7, 3, 2, []string{"a", "b", "c", "a"}}, {9, 3, 2, []string{"a", "b", "c"}}} {
 		for _, groups := range []int{0, 3} {
 			for name, change := range accounted {

@@ -12,6 +12,7 @@ import (
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -84,6 +85,7 @@ func (g growth) run(t *testing.T, off func(*world)) (r growthResult) {
 var narrow = growth{from: 5, to: 6, partitions: 64, load: 0.3, link: 3 << 20}
 
 func TestBusyClusterChanges(t *testing.T) {
+	slowtest.Mark(t)
 	for g, most := range map[growth]time.Duration{
 		{from: 3, to: 6, partitions: 64, load: 0.5}:                25 * time.Second,
 		{from: 3, to: 6, partitions: 64, load: 0.85}:               25 * time.Second,
@@ -139,6 +141,7 @@ func TestOverloadedClusterGetsItsCure(t *testing.T) {
 // Each mechanism that slows moves down must prevent over a quarter of some harm. So must the floor, which keeps them from slowing down.
 // The window of a joiner's entries has its ablation in package replica.
 func TestAblationsOfMoves(t *testing.T) {
+	slowtest.Mark(t)
 	small := growth{from: 3, to: 6, partitions: 512, load: 0.75}
 	took, p99 := func(r growthResult) float64 { return r.during.seconds }, func(r growthResult) float64 { return r.during.p99() }
 	input := func(change func(*plan.Input)) func(*world) { return func(w *world) { w.tamper = change } }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -27,6 +28,7 @@ func (w *world) borrowing() (count int) {
 
 // TestEveryConditionInGroups is TestEveryCondition in a cluster that has groups.
 func TestEveryConditionInGroups(t *testing.T) {
+	slowtest.Mark(t)
 	for _, s := range groupShapes {
 		for k, j := range slices.Concat(jobs, []job{{"no groups", func(w *world) { w.setGroups(0) }}}) {
 			cell(t, s, j, false, befall{grouped, 0})

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 var (
@@ -68,6 +69,7 @@ func (w *world) verify(t *testing.T) {
 }
 
 func TestEveryCondition(t *testing.T) {
+	slowtest.Mark(t)
 	for _, s := range shapes {
 		for k, j := range jobs {
 			cell(t, s, j, false)
@@ -80,6 +82,7 @@ func TestEveryCondition(t *testing.T) {
 
 // TestEveryPair gives two conditions to two nodes, and to one.
 func TestEveryPair(t *testing.T) {
+	slowtest.Mark(t)
 	for _, s := range shapes {
 		for k, j := range jobs {
 			for a, first := range conditions {
@@ -96,6 +99,7 @@ func TestEveryPair(t *testing.T) {
 
 // TestRandomWorlds varies the number of copies too. Conditions begin and end at any moment, and some last.
 func TestRandomWorlds(t *testing.T) {
+	slowtest.Mark(t)
 	for seed := range seeded.Each(t, 0, 100) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()

@@ -11,6 +11,7 @@ import (
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -33,12 +34,14 @@ func eachFineWorld(t *testing.T, run func(*world)) {
 // leaders, and changes of weights, zones, limits and pauses. All of them happen during moves. The test checks the rules
 // at every change. At the end the cluster must reach its targets and stay there.
 func TestPlannerWorlds(t *testing.T) {
+	slowtest.Mark(t)
 	eachFineWorld(t, func(w *world) { w.churn(200) })
 }
 
 // TestPlannerCalmWorlds completes the moves after each event before the next one. Then no copy may return to a node
 // that it has just left. Single copies are exempt: they cannot stay in place while others need room.
 func TestPlannerCalmWorlds(t *testing.T) {
+	slowtest.Mark(t)
 	eachFineWorld(t, func(w *world) {
 		for range 25 {
 			w.disturb()
@@ -160,6 +163,7 @@ func (w *world) failing() (count int) {
 // Nodes join and leave, one after another or several at once. The number of moves is close to the minimum, and the
 // cluster is balanced after each step. A new node gets its primaries long before its last copy.
 func TestGrowingAndShrinkingMovesTheLeast(t *testing.T) {
+	slowtest.Mark(t)
 	w := newFineWorld(fiveNodes, 1024, 1)
 	least, before := 0.0, 0
 	step := func(name string, must float64) {

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
 	"github.com/kringdb/kring/internal/movecost"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -36,6 +37,7 @@ func (w *world) previewed() *preview.Cluster {
 // TestPredictionsHold compares the dry run of random changes with their runs: with and without groups and clients, with tiny and large
 // copies, and with low limits.
 func TestPredictionsHold(t *testing.T) {
+	slowtest.Mark(t)
 	const runs = 40
 	wrong := 0
 	for seed := range uint64(runs) {

@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/coordinator/plan"
 	"github.com/kringdb/kring/coordinator/state"
 	"github.com/kringdb/kring/coordinator/state/statetest"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -231,6 +232,7 @@ func wandering(stay time.Duration) func(*world) {
 
 // TestSkewComesToRest runs each case with one leader, and with a new one every 100 s.
 func TestSkewComesToRest(t *testing.T) {
+	slowtest.Mark(t)
 	for name, c := range skewCases {
 		for _, term := range []time.Duration{time.Hour, 100 * time.Second} {
 			t.Run(fmt.Sprint(name, ",a leader for ", term), func(t *testing.T) {
@@ -316,6 +318,7 @@ func (w *world) skew(random *rand.Rand) {
 
 // TestEveryConditionWithSkew is TestEveryCondition in a cluster that has weights.
 func TestEveryConditionWithSkew(t *testing.T) {
+	slowtest.Mark(t)
 	for a, s := range shapes {
 		for b, j := range jobs {
 			for c, ill := range conditions {

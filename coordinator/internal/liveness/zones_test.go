@@ -8,12 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/coordinator/plan"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
 // Zones have 3, 3 and 3 nodes, or 4, 3 and 3. No partition may have two copies in one zone while another zone has a
 // free node. That must hold from the start, and after a join, a failure and a return in any zone.
 func TestZonesAreKeptApart(t *testing.T) {
+	slowtest.Mark(t)
 	for _, sizes := range [][]int{{3, 3, 3}, {4, 3, 3}} {
 		for grown := range sizes {
 			t.Run(fmt.Sprintf("%v, zone %d grows", sizes, grown), func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -65,6 +66,7 @@ func TestNoiseDecidesNothing(t *testing.T) {
 }
 
 func TestSteadySkewIsWeighedOnce(t *testing.T) {
+	slowtest.Mark(t)
 	table := cluster(t, 12)
 	for seed, total := range []float64{700, 1500, 1500, 5000, 100_000} {
 		load := rates(total, 0.99)

@@ -10,9 +10,11 @@ import (
 
 	"github.com/kringdb/kring/internal/admission"
 	"github.com/kringdb/kring/internal/testkit/ablation"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func TestAblations(t *testing.T) {
+	slowtest.Mark(t)
 	ablation.Run(t, "slots.go", []ablation.Case{
 		{Factor: "SlotTurn", Off: ablation.Set(&SlotTurn, 0), Load: endedConnections("flood", 100*time.Millisecond)},
 		{Factor: "wantedShare", Off: ablation.Set(&wantedShare, 0), Load: endedConnections("modest", 2*time.Second)},

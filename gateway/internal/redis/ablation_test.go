@@ -18,6 +18,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -26,6 +27,7 @@ import (
 // TestAblations runs one load for each tactic against conflicts, with the tactic and without it. A tactic stays only if it saves at
 // least a quarter of the requests. The loads remove the tactics themselves, so the code under test has no switch for them.
 func TestAblations(t *testing.T) {
+	slowtest.Mark(t)
 	for _, a := range []struct {
 		tactic string
 		load   func(c *contest, with bool)

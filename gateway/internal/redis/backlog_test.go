@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -49,6 +50,7 @@ func TestPipelineWaitsForAnOutageOnce(t *testing.T) {
 }
 
 func TestPipelineEndsWithItsClient(t *testing.T) {
+	slowtest.Mark(t)
 	for _, c := range []struct{ keyOrder, leaves bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			d := open(t, newMemory(), func(_ *core.Config, own *Config) { own.KeyOrder = c.keyOrder })
@@ -97,6 +99,7 @@ func TestFlushEndsWithItsClient(t *testing.T) {
 
 // TestClientThatSendsNeedNotRead sends for longer than a client may leave its answers unread.
 func TestClientThatSendsNeedNotRead(t *testing.T) {
+	slowtest.Mark(t)
 	const timeout, large = 2 * time.Second, 1000
 	p := open(t, newMemory(), func(_ *core.Config, c *Config) { c.clientTimeout = timeout }).dial()
 	p.expect("set k " + strings.Repeat("x", 16<<10) + " => +OK")

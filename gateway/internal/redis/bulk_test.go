@@ -15,6 +15,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -53,6 +54,7 @@ func beforeCommit(store *memory, f func()) {
 }
 
 func TestBulkScriptPaysOnlyForKeysThatExist(t *testing.T) {
+	slowtest.Mark(t)
 	const jobs = 11_000
 	store := newMemory()
 	p := open(t, store, unhurried).dial()
@@ -98,6 +100,7 @@ func TestBulkScriptBelowTheLevelOfGuards(t *testing.T) {
 
 // TestBulkTaskOutlastsTheTimeout holds the commit until a command's time is over. A job for its key waits, and others do not.
 func TestBulkTaskOutlastsTheTimeout(t *testing.T) {
+	slowtest.Mark(t)
 	const timeout = 2 * time.Second
 	store := newMemory()
 	d := open(t, store, func(_ *core.Config, c *Config) { c.commandTimeout = timeout })
@@ -127,6 +130,7 @@ func scatteredSet(t *testing.T, members int) (*door, *peer) {
 }
 
 func TestRemovalOfScatteredElementsStagesPages(t *testing.T) {
+	slowtest.Mark(t)
 	const members = 12_000
 	d, p := scatteredSet(t, members)
 	sweep := func() {

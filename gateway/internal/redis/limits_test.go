@@ -19,6 +19,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring/client"
 )
 
@@ -42,6 +43,7 @@ func TestLimitsOfKeysAndValues(t *testing.T) {
 }
 
 func TestLimitsOfATransaction(t *testing.T) {
+	slowtest.Mark(t)
 	newest := open(t, newMemory(), func(c *core.Config, _ *Config) { c.MaxValueBytes = 100 }).dial()
 	require.Equal(t, "+OK", newest.do(numbered("mset", client.MaxAtomicOps, "k#", "v")...))
 	newest.requireAnswer("-LIMIT a command, MULTI or script may use at most 10000 keys…", newest.do(numbered("mset", 10_001, "k#", "v")...))

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/gateway/internal/redis/pubsub"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -49,6 +50,7 @@ func TestScriptsOfAReaderAreBounded(t *testing.T) {
 }
 
 func TestCursorsOfAReaderAreBounded(t *testing.T) {
+	slowtest.Mark(t)
 	d := open(t, newMemory())
 	for i := range 1300 {
 		d.store.set(t, fmt.Sprintf("k%04d%s", i, strings.Repeat("x", 4000*(i/1000))), "v")

@@ -13,6 +13,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/layout"
 	"github.com/kringdb/kring/internal/ownkeys"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -33,6 +34,7 @@ func (m *memory) stored(t *testing.T, key string) client.Value {
 }
 
 func TestCommandOnALargeCollectionUsesFewPages(t *testing.T) {
+	slowtest.Mark(t)
 	store := newMemory()
 	p := open(t, store).dial()
 	for i := range 5 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // The forms of TestRandomClients. L is a list, Z a sorted set, X a stream, S a string, K any of them, and v a value that is never used again.
@@ -49,6 +50,7 @@ type twinClients struct {
 // TestRandomClients compares Kring with redis-server while several connections at two gateways wait, watch and commit. Each step
 // begins when the waiters of the step before have their answers, so Redis has only one correct result.
 func TestRandomClients(t *testing.T) {
+	slowtest.Mark(t)
 	socket := redisSocket(t)
 	admin := dial(t, "unix", socket)
 	for seed := range seeded.Each(t, 0, 30) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // luaPrelude runs programs, and returns a trace of each. Programs call T to add values to their trace, F to use up their fuel,
@@ -48,6 +49,7 @@ end
 // TestRandomPrograms runs random programs in Kring and in redis-server. Their values, their errors and the order of their effects
 // must be the same. A script has many programs, so that a million take some minutes.
 func TestRandomPrograms(t *testing.T) {
+	slowtest.Mark(t)
 	const batch = 20
 	patient := func(_ *core.Config, c *Config) { c.commandTimeout = time.Minute } // for a busy machine
 	theirs, ours, failures := startRedis(t), open(t, newMemory(), patient).dial(), 0

@@ -18,6 +18,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/redis/command"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/seeded"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // startRedis returns a connection to a new redis-server 7.0. Other versions print scores and errors differently.
@@ -181,6 +182,7 @@ func sortedItems(items []reply, width int) []reply {
 
 // TestRandomCommands sends the same pipelines and transactions to Kring and to redis-server. Two of three seeds have tiny pages.
 func TestRandomCommands(t *testing.T) {
+	slowtest.Mark(t)
 	theirs, seen, differences := startRedis(t), map[string]bool{}, 0
 	doors := []*door{open(t, newMemory()), open(t, newMemory(), smallPages)}
 	for seed := range seeded.Each(t, 0, 3) {

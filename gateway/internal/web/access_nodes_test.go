@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/testkit/await"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -54,6 +55,7 @@ const node1, node2, node3 = "127.0.0.1:7101", "127.0.0.1:7102", "127.0.0.1:7103"
 // TestGatewayWithoutLeader: a gateway that starts while no coordinator leads refuses requests until it knows the tokens
 // from the nodes.
 func TestGatewayWithoutLeader(t *testing.T) {
+	slowtest.Mark(t)
 	for _, secure := range []bool{false, true} {
 		tokens := newHolders(t)
 		known := &kringv1.KnownAccess{List: tokens.list}
@@ -88,6 +90,7 @@ func TestGatewayOfAnOpenCluster(t *testing.T) {
 
 // TestGatewayBeforeTheCluster: before there is a partition map, requests can only read what the cluster waits for.
 func TestGatewayBeforeTheCluster(t *testing.T) {
+	slowtest.Mark(t)
 	for _, secure := range []bool{false, true} {
 		h, _ := leaderless(t, secure, nil)
 		h.twin.setTable(nil)

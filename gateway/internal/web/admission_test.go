@@ -20,6 +20,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/gateway/internal/web/problem"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -166,6 +167,7 @@ func TestOverload(t *testing.T) {
 
 // TestCallersThatRetryAtOnceCostLittle counts what costs a gateway its CPU time: refusals and new connections.
 func TestCallersThatRetryAtOnceCostLittle(t *testing.T) {
+	slowtest.Mark(t)
 	const capacity, callers, seconds = 400, 800, 4
 	for name, test := range map[string]struct {
 		slots  int

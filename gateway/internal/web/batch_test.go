@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/proto/kverr"
 )
 
@@ -143,6 +144,7 @@ func TestQuietBatchAndRepeats(t *testing.T) {
 
 // TestAnswersComeWhileTheClientSends and the connection serves further requests afterwards.
 func TestAnswersComeWhileTheClientSends(t *testing.T) {
+	slowtest.Mark(t)
 	h := start(t)
 	c := h.dial()
 	defer c.Close()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // TestBusyMergesNodes checks the order over all nodes, keys that are not text, and that a node of an older release does
@@ -32,6 +33,7 @@ func TestBusyMergesNodes(t *testing.T) {
 }
 
 func TestPageShowsBusyKeys(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Go("http://" + h.address + "/#/activity")
 	p.UntilText("#panel", "4,100 reads/s")

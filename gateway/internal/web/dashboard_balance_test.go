@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -15,6 +16,7 @@ import (
 // TestPageShowsSharesGroupsAndSidelinedCopies opens a large cluster with groups and heavy partitions. n002 is sidelined,
 // and has a copy of every partition.
 func TestPageShowsSharesGroupsAndSidelinedCopies(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t, func(c *settings) {
 		big := c.Client.(*twin)
 		bigTwin(big, rand.New(rand.NewPCG(1, 2)))
@@ -51,6 +53,7 @@ func TestPageShowsSharesGroupsAndSidelinedCopies(t *testing.T) {
 }
 
 func TestPageShowsTheLagOfAStandby(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t, func(c *settings) {
 		c.Client.(*twin).cluster.Standby = &kringv1.StandbyNote{
 			Progress:          &kringv1.StandbyProgress{Target: "s3://backups/eu", Applied: new(kringv1.SegmentPlace)},

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/ringpb"
@@ -140,6 +141,7 @@ func infoOf(table *ring.Table, m *ring.Member) *kringv1.NodeInfo {
 // TestFirstScreenShowsWhatChanges looks at clusters of each size in a window of 1440×900, without scrolling.
 // KRING_TEST_PICTURES=DIR keeps pictures of them.
 func TestFirstScreenShowsWhatChanges(t *testing.T) {
+	slowtest.Mark(t)
 	p := browser.Open(t)
 	for i, size := range []int{3, 7, 12, 30, 100} {
 		for k, what := range []string{"join", "drain", "failure"} {
@@ -232,6 +234,7 @@ func (s *scene) keepPictures(t *testing.T, p *browser.Page) {
 
 // TestPageShowsTheLimitAndTheHeat gives the page what only a newer coordinator tells.
 func TestPageShowsTheLimitAndTheHeat(t *testing.T) {
+	slowtest.Mark(t)
 	s, p := &scene{size: 7, what: "join"}, browser.Open(t)
 	p.Go("http://" + s.start(t).address)
 	p.UntilText("#change", "of their rate")

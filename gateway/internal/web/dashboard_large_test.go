@@ -14,6 +14,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring/client"
 )
@@ -62,6 +63,7 @@ func startLarge(t *testing.T) *harness {
 // TestPageShowsALargeCluster looks for each part of the page with 100 nodes and 16,384 partitions.
 // KRING_TEST_PICTURES=DIR keeps pictures of it.
 func TestPageShowsALargeCluster(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := startLarge(t), browser.Open(t)
 	for i := range view.HistoryKept {
 		h.server.admin.History.Add(&kringv1.GetRebalanceResponse{BytesPerSecond: uint64(i/300) << 26, Clients: &kringv1.ClientLatency{

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -19,6 +20,7 @@ import (
 
 // TestPageLocatesKeys checks that the page calculates the partition of a key as package ring does.
 func TestPageLocatesKeys(t *testing.T) {
+	slowtest.Mark(t)
 	golden, err := os.ReadFile("../../../ring/testdata/partitions.golden")
 	require.NoError(t, err)
 	var keys [][]byte
@@ -50,6 +52,7 @@ func TestPageLocatesKeys(t *testing.T) {
 
 // TestPageShowsHostileNamesAsText checks that the page shows markup in names and texts literally.
 func TestPageShowsHostileNamesAsText(t *testing.T) {
+	slowtest.Mark(t)
 	const markup = `<img src=x onerror="document.title='taken'">`
 	names := []string{markup, `"><script>document.title='taken'</script>`, `'; $(touch taken); '`}
 	h := start(t, func(c *settings) { c.ClusterName = markup })
@@ -86,6 +89,7 @@ func TestPageShowsHostileNamesAsText(t *testing.T) {
 
 // TestPageTellsWhatHappens checks the title and the text for each state of the cluster.
 func TestPageTellsWhatHappens(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Go("http://" + h.address)
 	const at = 1_700_000_100_000
@@ -143,6 +147,7 @@ func TestPageTellsWhatHappens(t *testing.T) {
 
 // TestPageAsksForTheTokenFirst opens a locked page on a phone.
 func TestPageAsksForTheTokenFirst(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Resize(390, 844)
 	p.Go("http://" + h.address)
@@ -159,6 +164,7 @@ func TestPageAsksForTheTokenFirst(t *testing.T) {
 
 // TestOnlyKringDevTakesOrders checks that other clusters have neither the routes nor the buttons.
 func TestOnlyKringDevTakesOrders(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	require.Equal(t, 404, h.do("POST", "/v1/dev/nodes", nil).StatusCode)
 	require.Equal(t, 404, h.do("GET", "/v1/dev", nil).StatusCode)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/ring"
 )
@@ -62,6 +63,7 @@ func moveSome(t *twin, chance *rand.Rand) {
 // TestPageStaysFlat keeps the page open over a large cluster that changes all the time. The memory of the page and the
 // time that it needs for a frame must not grow. KRING_TEST_PAGE=10m runs the test for longer.
 func TestPageStaysFlat(t *testing.T) {
+	slowtest.Mark(t)
 	const windows = 6
 	duration := 6 * time.Second
 	if text := os.Getenv("KRING_TEST_PAGE"); text != "" {
@@ -97,6 +99,7 @@ func TestPageStaysFlat(t *testing.T) {
 
 // TestRingStaysWhileResized changes the width of a ring that takes long to draw. The ring must never be blank.
 func TestRingStaysWhileResized(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	bigTwin(h.twin, rand.New(rand.NewPCG(1, 2)))
 	p.Go("http://" + h.address)

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -22,6 +23,7 @@ func drainOfN3() *kringv1.Operation {
 // TestPageNoticesADeadGateway checks that the page does not call its data live after the gateway has gone. The time
 // counts in the page, so that a slow start of the browser does not matter.
 func TestPageNoticesADeadGateway(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Go("http://" + h.address)
 	p.UntilText("#live", "live")
@@ -34,6 +36,7 @@ func TestPageNoticesADeadGateway(t *testing.T) {
 
 // TestPageShowsProgressBesideForms checks that the form for a new node does not hide what is in progress.
 func TestPageShowsProgressBesideForms(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	h.control.operations = []*kringv1.Operation{drainOfN3()}
 	p.Go("http://" + h.address)
@@ -47,6 +50,7 @@ func TestPageShowsProgressBesideForms(t *testing.T) {
 // TestPageShowsTheMoveAfterAChange starts a drain. Afterwards, a row of the list is under the pointer, which has not
 // moved. The ring must show what moves, not this node.
 func TestPageShowsTheMoveAfterAChange(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Go("http://" + h.address)
 	p.UntilText("#panel", "n3")
@@ -78,6 +82,7 @@ func expanded(p *browser.Page, node string) (value string) {
 
 // TestPageShowsMembers checks what the page shows of processes: since when they run, and their latency and errors.
 func TestPageShowsMembers(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	started := time.Now().Add(-3 * time.Hour).UnixMilli()
 	n := h.twin.cluster.Nodes[0]
@@ -99,6 +104,7 @@ func TestPageShowsMembers(t *testing.T) {
 
 // TestPageSaysThatItHasFailed breaks the drawing. The page must not call what remains on the screen live.
 func TestPageSaysThatItHasFailed(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Go("http://" + h.address)
 	p.UntilText("#live", "live")

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -23,6 +24,7 @@ func redAt(partition string) string {
 
 // TestPageShowsTheWorstFirst loses a zone of nodes with long names. A few partitions stop, and 3 of 5,120 requests fail.
 func TestPageShowsTheWorstFirst(t *testing.T) {
+	slowtest.Mark(t)
 	s, p := &scene{size: 21, what: "drain", zones: true, prefix: "prod-kring-node-", errors: 3}, browser.Open(t)
 	h := s.start(t)
 	h.twin.mu.Lock()
@@ -59,6 +61,7 @@ func TestPageShowsTheWorstFirst(t *testing.T) {
 }
 
 func TestPageShortensNames(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Go("http://" + h.address)
 	for names, want := range map[string]string{

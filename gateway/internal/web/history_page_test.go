@@ -9,6 +9,7 @@ import (
 	"github.com/kringdb/kring/gateway/internal/view"
 	"github.com/kringdb/kring/internal/testkit/await"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 )
 
@@ -27,6 +28,7 @@ func TestWatchBeginsWithTheHistory(t *testing.T) {
 }
 
 func TestPageShowsTheLastHour(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	for i := range 300 {
 		h.server.admin.History.Add(&kringv1.GetRebalanceResponse{Clients: &kringv1.ClientLatency{RequestsPerSecond: 98765, P99Micros: 4100}},

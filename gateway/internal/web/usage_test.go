@@ -10,6 +10,7 @@ import (
 
 	"github.com/kringdb/kring/gateway/api"
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	kringv1 "github.com/kringdb/kring/proto/kring/v1"
 	"github.com/kringdb/kring/proto/kverr"
 	"github.com/kringdb/kring/ring/client"
@@ -50,6 +51,7 @@ func TestUsageMergesNodes(t *testing.T) {
 }
 
 func TestPageShowsSpace(t *testing.T) {
+	slowtest.Mark(t)
 	h, p := start(t), browser.Open(t)
 	p.Resize(360, 740)
 	p.Go("http://" + h.address + "/#/space")

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/testkit/browser"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func TestFilesAreUnchanged(t *testing.T) {
@@ -31,6 +32,7 @@ func TestFilesAreUnchanged(t *testing.T) {
 
 // TestFaultsAreFound checks that a page with one fault of each kind reports each of them once.
 func TestFaultsAreFound(t *testing.T) {
+	slowtest.Mark(t)
 	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -21,6 +21,7 @@ import (
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/cmd/internal/records/importer"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/wording"
 	"github.com/kringdb/kring/proto/kverr"
 )
@@ -232,6 +233,7 @@ func (s *slowReader) Write(p []byte) (int, error) {
 
 // TestExportWaitsForItsReader: a pause of the reader is no silence of the cluster.
 func TestExportWaitsForItsReader(t *testing.T) {
+	slowtest.Mark(t)
 	address, _ := clitest.Gateway(t, func(w http.ResponseWriter, _ *http.Request) {
 		line := `{"key":"a","value":"` + strings.Repeat("x", 1000) + `"}` + "\n"
 		_, err := io.WriteString(w, strings.Repeat(line, 400)+`{"complete":true,"keys":400}`+"\n")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kringdb/kring/cmd/internal/exit"
 	"github.com/kringdb/kring/gateway/api"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // fakeOperations is a gateway with one operation of ten copies. Each request for the operation moves three more copies.
@@ -240,6 +241,7 @@ func TestItAsksBeforeWhatCannotBeUndone(t *testing.T) {
 }
 
 func TestWaitShowsHowFarItIs(t *testing.T) {
+	slowtest.Mark(t)
 	f, addr := fakeGateway(t)
 	f.away = 1
 	code, out, errs := kring("drain", "n3", "--wait", "--addr", addr)

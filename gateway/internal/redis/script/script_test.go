@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/gateway/internal/redis/resp"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 // host answers each command with its arguments. It refuses memory above its limit, and notes the largest heap.
@@ -59,6 +60,7 @@ func evaluate(t *testing.T, h *host, text string) (resp.Value, error) {
 // TestEveryAllocationIsCounted runs scripts that grow without end. When the host has given 6 MiB, the heap must have grown
 // by no more than that and a margin.
 func TestEveryAllocationIsCounted(t *testing.T) {
+	slowtest.Mark(t)
 	for _, step := range []string{
 		"x = tostring(x) .. tostring(x)", "x = {x}", "x = {next = x}", "x = {x, a = 1, [true] = 1}", "t[i] = i + 0.5", "t[i + 0.5] = i", "t['k' .. i] = i",
 		"t[i], x = {}, 1", "local y = x x = function() return y end", "local y = x local function f() return y end x = f",
@@ -77,6 +79,7 @@ func TestEveryAllocationIsCounted(t *testing.T) {
 }
 
 func TestLimitsCannotBeCaught(t *testing.T) {
+	slowtest.Mark(t)
 	for text, want := range map[string]string{
 		"while true do pcall(function() while true do end end) end":                "steps",
 		"pcall(string.find, ('a'):rep(100), ('a-'):rep(20) .. 'b')":                "steps",

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/kringdb/kring/internal/ownkeys"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/internal/tree"
 	"github.com/kringdb/kring/ring"
 	"github.com/kringdb/kring/ring/client"
@@ -151,6 +152,7 @@ func TestStandbyKeepsThePagesOfAnExpiredHead(t *testing.T) {
 }
 
 func TestCostOfExpiringCollections(t *testing.T) {
+	slowtest.Mark(t)
 	const rate, seconds = 200, 50
 	for _, pages := range []int{smallTree, smallTree + 1} {
 		for _, live := range []int{200, 2000} {

@@ -13,9 +13,11 @@ import (
 
 	"github.com/kringdb/kring/gateway/internal/core"
 	"github.com/kringdb/kring/internal/testkit/ablation"
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 )
 
 func TestAblations(t *testing.T) {
+	slowtest.Mark(t)
 	ablation.Run(t, "server.go", []ablation.Case{
 		{Factor: "idleTurns", Off: ablation.Set(&idleTurns, 1), Load: closedWhileOthersMakeRoom},
 		{Factor: "firstProbe", Off: ablation.Set(&firstProbe, 0), Load: probesWithin(400 * time.Millisecond)},

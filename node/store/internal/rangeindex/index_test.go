@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/kringdb/kring/internal/testkit/slowtest"
 	"github.com/kringdb/kring/ring"
 )
 
@@ -138,6 +139,7 @@ func anyKey(r *rand.Rand) string {
 }
 
 func TestFindNeverLacksAPartition(t *testing.T) {
+	slowtest.Mark(t)
 	narrowed := 0
 	for seed := range uint64(12) {
 		r := rand.New(rand.NewPCG(seed, 1))
